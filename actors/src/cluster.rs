@@ -39,7 +39,7 @@ use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Endpoint, EndpointConfig, MemberView, NodeIdentity, RpcServices};
 use zoneward_zone::errors::{ClusterError, CommandError};
-use zoneward_zone::state::trusted_time::HomeClock;
+use zoneward_zone::state::trusted_time::TrustedTimeLimit;
 use zoneward_zone::util::clock::here;
 
 use crate::cluster::known_zone::KnownZone;
@@ -81,7 +81,7 @@ pub(crate) struct ClusterParts {
     me: NodeId,
     identity: Arc<NodeIdentity>,
     key: String,
-    position: search::Position,
+    position: search::LocalAddresses,
     consensus: Consensus,
     endpoint: Endpoint,
     services: RpcServices,
@@ -171,7 +171,7 @@ impl Cluster {
         let raft = RaftSettings { introduced, is_forked, ..raft_settings(settings.snapshots, settings.home.clone()) };
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
-        let position = search::Position::new(endpoint.local_addr(), settings.address);
+        let position = search::LocalAddresses::new(endpoint.local_addr(), settings.address);
         let introduced = begun.keys().copied().filter(|id| *id != me).collect();
         let parts = Arc::new(ClusterParts {
             me,
@@ -504,7 +504,7 @@ impl Drop for Cluster {
 }
 
 pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> RaftSettings {
-    RaftSettings { clock: Some(Arc::new(HomeClock(home))), ..RaftSettings::new(snapshots) }
+    RaftSettings { clock: Some(Arc::new(TrustedTimeLimit(home))), ..RaftSettings::new(snapshots) }
 }
 
 /// Waits briefly, but not beyond `until`. Returns false once that time has come.

@@ -39,7 +39,7 @@ use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, files};
+use zoneward_zone::home::{StateDirError, files};
 
 use crate::cli::{CheckArgs, Cli, CliCommand, GlobalArgs, KeyCommand, RecoverArgs, TargetCommand};
 use crate::daemon::client::{ClientError, DaemonClient};
@@ -85,7 +85,7 @@ const TURN: Duration = Duration::from_secs(30);
 /// Whether the state directory exists but cannot be locked or written. Reading it is still possible.
 fn is_in_the_way(e: &ZoneError) -> bool {
     match e {
-        ZoneError::Home(e) => matches!(e, HomeError::Busy { .. } | HomeError::Io { .. }),
+        ZoneError::Home(e) => matches!(e, StateDirError::Busy { .. } | StateDirError::Io { .. }),
         ZoneError::Store(e) => matches!(e, StoreError::Busy | StoreError::Open { .. } | StoreError::Write(_)),
         _ => false,
     }
@@ -111,8 +111,8 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
         }
         match (Zone::open(&dir), daemon) {
             // A daemon has taken the state directory since the check above.
-            (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
-            (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if waits_its_turn() => {
+            (Err(ZoneError::Home(StateDirError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
+            (Err(ZoneError::Home(StateDirError::Busy { .. })), Err(ClientError::NoDaemon(_))) if waits_its_turn() => {
                 crate::daemon::restart_wait::blink().map_err(ZoneError::from)?;
             }
             (_, Err(ClientError::Interrupted)) => return Err(ZoneError::Interrupted.into()),
@@ -133,7 +133,7 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
         Err(e) if purpose == ZoneUse::Read && is_in_the_way(&e) => {
             Zone::read_only(&dir).map_err(|_| resync::explain(&dir, e))
         }
-        Err(e @ ZoneError::Home(HomeError::Busy { .. })) if purpose == ZoneUse::Report => {
+        Err(e @ ZoneError::Home(StateDirError::Busy { .. })) if purpose == ZoneUse::Report => {
             let busy = Text::of(&e);
             Ok(Zone::read_only(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
         }

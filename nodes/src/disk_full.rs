@@ -34,7 +34,7 @@ pub fn is_full(dir: &Path) -> bool {
 /// Waits until there is space again, and meanwhile informs clients at this address. False: it was stopped.
 pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool {
     let _notice = address.and_then(|address| {
-        Notice::start(address)
+        DiskFullResponder::start(address)
             .inspect_err(|e| warn!(error = %e, "the API's address gives no answer while the disk is full"))
             .ok()
     });
@@ -50,12 +50,12 @@ pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool 
 }
 
 /// Responds in place of the API.
-struct Notice {
+struct DiskFullResponder {
     end: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Notice {
+impl DiskFullResponder {
     /// Fails if another program has taken the address.
     fn start(address: SocketAddr) -> std::io::Result<Self> {
         let socket = TcpListener::bind(address)?;
@@ -75,7 +75,7 @@ impl Notice {
     }
 }
 
-impl Drop for Notice {
+impl Drop for DiskFullResponder {
     fn drop(&mut self) {
         self.end.store(true, Ordering::Relaxed);
         if let Some(t) = self.thread.take() {

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use tracing::field::{Field, Visit};
+use tracing::field::{Field, PageRequest};
 use tracing::{Event, Subscriber, warn};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::layer as lines;
@@ -64,13 +64,13 @@ pub enum LogFormat {
     Json,
 }
 
-enum Waiting {
+enum LogQueueItem {
     Line(String),
     /// Signals a waiter that all before this is written.
     End(SyncSender<()>),
 }
 
-static QUEUE: OnceLock<SyncSender<Waiting>> = OnceLock::new();
+static QUEUE: OnceLock<SyncSender<LogQueueItem>> = OnceLock::new();
 
 pub fn start(level: LogLevel, format: LogFormat) {
     let (send, waiting) = sync_channel(WAITING_MAX);
@@ -80,7 +80,8 @@ pub fn start(level: LogLevel, format: LogFormat) {
     if let Err(e) = thread {
         return tell(t!("warning: logging is unavailable: {e}"));
     }
-    let all = tracing_subscriber::registry().with(levels(level)).with(Others::default()).with(recent::Recorder);
+    let all =
+        tracing_subscriber::registry().with(levels(level)).with(ExternalLogFilter::default()).with(recent::Recorder);
     let begun = match format {
         LogFormat::Text => all.with(lines().with_target(false).with_writer(move || writer.clone())).try_init(),
         LogFormat::Json => {
@@ -113,17 +114,17 @@ fn levels(level: LogLevel) -> Targets {
 pub fn finish() {
     let Some(queue) = QUEUE.get() else { return };
     let (done, is_done) = sync_channel(1);
-    if queue.try_send(Waiting::End(done)).is_ok() {
+    if queue.try_send(LogQueueItem::End(done)).is_ok() {
         // If standard error is blocked, the last lines are lost.
         let _ = is_done.recv_timeout(LAST_LINES);
     }
 }
 
-fn write_all(waiting: &Receiver<Waiting>, lost: &AtomicU64) {
+fn write_all(waiting: &Receiver<LogQueueItem>, lost: &AtomicU64) {
     while let Ok(next) = waiting.recv() {
         match next {
-            Waiting::Line(line) => crate::output::report_unchanged(&line),
-            Waiting::End(done) => {
+            LogQueueItem::Line(line) => crate::output::report_unchanged(&line),
+            LogQueueItem::End(done) => {
                 let _ = done.try_send(()); // Nobody waits any more.
             }
         }
@@ -136,7 +137,7 @@ fn write_all(waiting: &Receiver<Waiting>, lost: &AtomicU64) {
 
 #[derive(Clone)]
 struct Writer {
-    send: SyncSender<Waiting>,
+    send: SyncSender<LogQueueItem>,
     lost: Arc<AtomicU64>,
     format: LogFormat,
 }
@@ -151,7 +152,7 @@ impl io::Write for Writer {
             // Its strings are escaped already.
             LogFormat::Json => text.into_owned(),
         };
-        if self.send.try_send(Waiting::Line(text)).is_err() {
+        if self.send.try_send(LogQueueItem::Line(text)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
         Ok(line.len())
@@ -187,13 +188,13 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
 
 /// Limits each call site in other crates to once an hour: raft complains with each undelivered heartbeat.
 #[derive(Default)]
-struct Others(LogThrottle);
+struct ExternalLogFilter(LogThrottle);
 
 /// Where a record of the older `log` crate comes from.
 #[derive(Default)]
 struct Origin(String);
 
-impl Visit for Origin {
+impl PageRequest for Origin {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name().starts_with("log.") {
             // Writing to a `String` cannot fail.
@@ -202,7 +203,7 @@ impl Visit for Origin {
     }
 }
 
-impl<S: Subscriber> Layer<S> for Others {
+impl<S: Subscriber> Layer<S> for ExternalLogFilter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let of = event.metadata();
         if of.target().starts_with("zoneward") {

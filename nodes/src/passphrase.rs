@@ -73,12 +73,12 @@ const STRONG_KINDS_MIN: usize = 6;
 
 /// Turns terminal echo off until dropped. It passes on every key, Ctrl-C too: a process that a signal ends would leave
 /// echo off for ever.
-struct Silent {
+struct NoEchoGuard {
     stdin: std::io::Stdin,
     before: Termios,
 }
 
-impl Silent {
+impl NoEchoGuard {
     fn new(stdin: std::io::Stdin) -> std::io::Result<Self> {
         let before = tcgetattr(&stdin)?;
         let mut silent = before.clone();
@@ -91,7 +91,7 @@ impl Silent {
     }
 }
 
-impl Drop for Silent {
+impl Drop for NoEchoGuard {
     fn drop(&mut self) {
         // If this fails the terminal is gone, and there is nothing to restore.
         let _ = tcsetattr(&self.stdin, OptionalActions::Now, &self.before);
@@ -104,18 +104,18 @@ fn is_pasted(stdin: &std::io::Stdin) -> bool {
     poll(&mut [PollFd::new(stdin, PollFlags::IN)], Some(&moment)).is_ok_and(|ready| ready > 0)
 }
 
-enum Typed {
+enum LineState {
     More,
     Done,
     Interrupted,
 }
 
-fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
+fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> LineState {
     match key {
-        b'\n' | b'\r' => return Typed::Done,
+        b'\n' | b'\r' => return LineState::Done,
         // Ctrl-D ends the line, or the input, as in a shell.
-        4 => return if line.is_empty() { Typed::Interrupted } else { Typed::Done },
-        3 | 28 => return Typed::Interrupted,
+        4 => return if line.is_empty() { LineState::Interrupted } else { LineState::Done },
+        3 | 28 => return LineState::Interrupted,
         // Backspace takes a whole character.
         8 | 127 => while line.pop().is_some_and(|b| b & 0xC0 == 0x80) {},
         // Ctrl-U: all.
@@ -123,7 +123,7 @@ fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
         _ if line.len() < TYPED_MAX => line.push(key),
         _ => {}
     }
-    Typed::More
+    LineState::More
 }
 
 /// Reads a line from the terminal without echo.
@@ -145,13 +145,13 @@ fn ask(question: &Text, variable: &str, takes_words: bool) -> Result<Zeroizing<S
             .why(Text::of(&e))
     };
     show(&format!("{}: ", local(question)));
-    let silent = Silent::new(stdin).map_err(fail)?;
+    let silent = NoEchoGuard::new(stdin).map_err(fail)?;
     // Preallocate: a line that grows leaves its pieces in memory.
     let mut line = Zeroizing::new(Vec::with_capacity(TYPED_MAX));
     let end = loop {
         let mut input = silent.stdin.lock();
         let (byte, is_last) = match input.fill_buf() {
-            Ok([]) => break Ok(Typed::Done),
+            Ok([]) => break Ok(LineState::Done),
             Ok([byte, rest @ ..]) => (*byte, rest.is_empty()),
             Err(e) if e.kind() == std::io::ErrorKind::Interrupted => continue,
             Err(e) => break Err(e),
@@ -162,14 +162,14 @@ fn ask(question: &Text, variable: &str, takes_words: bool) -> Result<Zeroizing<S
             takes_words && is_short && (!is_last || is_pasted(&silent.stdin))
         };
         match key(&mut line, byte) {
-            Typed::More => {}
-            Typed::Done if goes_on(&line) => line.push(b'\n'),
+            LineState::More => {}
+            LineState::Done if goes_on(&line) => line.push(b'\n'),
             end => break Ok(end),
         }
     };
     drop(silent);
     show("\n");
-    if let Typed::Interrupted = end.map_err(fail)? {
+    if let LineState::Interrupted = end.map_err(fail)? {
         return Err(Failure::new(table::PROMPT_INTERRUPTED, "no passphrase was given").help("nothing was changed"));
     }
     let text = std::str::from_utf8(&line).map_err(|_| {
@@ -362,9 +362,9 @@ mod tests {
         let mut line = Zeroizing::new(Vec::new());
         for k in keys {
             match key(&mut line, *k) {
-                Typed::More => {}
-                Typed::Done => break,
-                Typed::Interrupted => return (String::new(), false),
+                LineState::More => {}
+                LineState::Done => break,
+                LineState::Interrupted => return (String::new(), false),
             }
         }
         (String::from_utf8(line.to_vec()).unwrap(), true)

@@ -44,7 +44,7 @@ use crate::tree::entry::{Meta, Stamp};
 pub use extractor::Extractor;
 pub use file::PlacedFile;
 pub use folders::{EnteredFolder, FolderPresence};
-pub use link_policy::{Claims, LinkPolicy};
+pub use link_policy::{LinkPolicy, StoredPathLookup};
 pub use metadata::UNDER_WAY;
 pub use metadata::{MissingProperty, MissingPropertyWarning};
 pub use move_aside::{DisplacedEntry, DisplacedFolders, DisplacedReport, KEPT_PREFIX};

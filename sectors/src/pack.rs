@@ -39,7 +39,7 @@ pub use disk::is_zero;
 pub use image::CloneUse;
 pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts, IndexSystem};
 pub use repack::{LiveContent, Overlaps};
-pub use tracking::HashUse;
+pub use tracking::BlockHashMode;
 pub use unreadable_xattrs::OmittedAttributes;
 
 pub use crate::scan::diff::{DiskAsFile, DiskBlocks, DiskTally};
@@ -201,7 +201,7 @@ pub struct PackSettings {
     pub bounds: PackBounds,
     /// The folder of block hashes, which has a folder for each source. Without it none are kept.
     pub blocks: Option<PathBuf>,
-    pub hashing: HashUse,
+    pub hashing: BlockHashMode,
     /// Whether a file's extents may fill several catalog parts. A recovery point's parts are read one by one.
     pub splits_entries: bool,
     pub forms: ProfileMode,
@@ -232,7 +232,7 @@ impl PackSettings {
             whole_len: u64::MAX,
             bounds: PackBounds::FORMAT,
             blocks: None,
-            hashing: HashUse::Kept,
+            hashing: BlockHashMode::Kept,
             splits_entries: true,
             forms: ProfileMode::None,
             is_full: false,
@@ -384,7 +384,7 @@ struct PackContext<'a> {
     progress: &'a PackProgress,
     buffers: Buffers,
     raws: Buffers,
-    fresh: recent_writes::FreshFiles,
+    fresh: recent_writes::DirtyPageTracker,
     untold: unreadable_xattrs::MissingXattrs,
     flagged: flags::FlaggedEntries,
     /// Tar bytes that the first stage has sent, at most.
@@ -498,7 +498,7 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
             // The first stage holds two more while it waits for a permit.
             buffers: Buffers::new(permits + 2),
             raws: Buffers::new(permits),
-            fresh: recent_writes::FreshFiles::new(self.settings.fresh_after, task.still),
+            fresh: recent_writes::DirtyPageTracker::new(self.settings.fresh_after, task.still),
             untold: unreadable_xattrs::MissingXattrs::default(),
             flagged: flags::FlaggedEntries::default(),
             fed: AtomicU64::new(0),

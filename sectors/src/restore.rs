@@ -36,10 +36,10 @@ use crate::tree::entry::{Entry, EntryKind, Meta, is_below};
 
 pub use dry_run::{DryRunFindings, PlannedAction, dry_run};
 pub use existing_entries::has_content;
-pub use in_order::{FilePiece, InOrder};
+pub use in_order::{FilePiece, SequentialFileReader};
 pub use limits::{MissingPropertyGroup, MissingPropertyGroups};
 use parking_lot::Mutex;
-pub use rights::WithoutRights;
+pub use rights::PrivilegeFilter;
 use state_dirs::HomeFilter;
 pub use strays::{StrayScope, UnlistableDir, strays};
 use window::RestoreWindow;

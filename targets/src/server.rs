@@ -57,7 +57,7 @@ use self::accounts::ServerAccounts;
 pub use self::accounts::used_by;
 pub use self::identity::GivenCertificate;
 use self::identity::Identity;
-use self::maintenance::{ScrubFindings, ServerChores};
+use self::maintenance::{MaintenanceThreads, ScrubFindings};
 use self::refusal::ServerRefusal;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};
 pub use self::trusted_time::ClockJump;
@@ -282,7 +282,7 @@ impl TargetServer {
         });
         let thread = thread.map_err(failed)?;
         let handle = reported.recv().map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)?;
-        Ok(RunningServer { address, handle, thread: Some(thread), gone, chores: Some(ServerChores::start(self)) })
+        Ok(RunningServer { address, handle, thread: Some(thread), gone, chores: Some(MaintenanceThreads::start(self)) })
     }
 }
 
@@ -298,7 +298,7 @@ pub struct RunningServer {
     thread: Option<std::thread::JoinHandle<std::io::Result<()>>>,
     /// Ends when no thread is left that could answer: each holds the other side, which never sends.
     gone: Receiver<Infallible>,
-    chores: Option<ServerChores>,
+    chores: Option<MaintenanceThreads>,
 }
 
 impl RunningServer {

@@ -17,7 +17,7 @@ use crate::members::close;
 use crate::rpc::{BoxFuture, FrameReadError, read_response, response_bytes};
 
 /// Timeout of a member's whole bootstrap exchange.
-const KNOCK: Duration = Duration::from_millis(DEADLINE_MS_MAX as u64);
+const BOOTSTRAP_REQUEST: Duration = Duration::from_millis(DEADLINE_MS_MAX as u64);
 
 /// A bootstrap caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,9 +42,13 @@ pub trait BootstrapHandler: Send + Sync + 'static {
 pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
     let member = core.members.snapshot().node_of(&key);
     let visitor = BootstrapPeer { key, member, from: plain(connection.remote_address()) };
-    let wait = if member.is_some() { KNOCK } else { Duration::from_millis(HANDSHAKE_MS_MAX) };
-    let code = match core.door.get().filter(|door| member.is_some() || door.accepts_unauthenticated()) {
-        Some(door) => match timeout(wait, answer(door.as_ref(), connection, visitor)).await {
+    let wait = if member.is_some() { BOOTSTRAP_REQUEST } else { Duration::from_millis(HANDSHAKE_MS_MAX) };
+    let code = match core
+        .bootstrap_handler
+        .get()
+        .filter(|bootstrap_handler| member.is_some() || bootstrap_handler.accepts_unauthenticated())
+    {
+        Some(bootstrap_handler) => match timeout(wait, answer(bootstrap_handler.as_ref(), connection, visitor)).await {
             Ok(Some(())) => close::DONE,
             _ => close::REFUSED,
         },
@@ -54,10 +58,14 @@ pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, ke
     connection.close(code.into(), b"the door is closed");
 }
 
-async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, visitor: BootstrapPeer) -> Option<()> {
+async fn answer(
+    bootstrap_handler: &dyn BootstrapHandler,
+    connection: &quinn::Connection,
+    visitor: BootstrapPeer,
+) -> Option<()> {
     let (mut send, mut recv) = connection.accept_bi().await.ok()?;
     let body = recv.read_to_end(BOOTSTRAP_LEN_MAX).await.ok()?;
-    send.write_all(&response_bytes(&door.answer(visitor, body).await)).await.ok()?;
+    send.write_all(&response_bytes(&bootstrap_handler.answer(visitor, body).await)).await.ok()?;
     send.finish().ok()?;
     // The caller closes once it has the whole response.
     connection.closed().await;
@@ -65,11 +73,15 @@ async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, vis
 }
 
 /// Sends the request on a bootstrap connection to `node`, and closes that.
-pub(crate) async fn knock(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
+pub(crate) async fn bootstrap_request(
+    connection: &quinn::Connection,
+    node: NodeId,
+    body: &[u8],
+) -> Result<Vec<u8>, CallError> {
     widen(connection, LinkSide::Dialing);
-    let answer = timeout(KNOCK, ask(connection, node, body)).await;
+    let answer = timeout(BOOTSTRAP_REQUEST, ask(connection, node, body)).await;
     connection.close(close::DONE.into(), b"done");
-    answer.unwrap_or(Err(CallError::Deadline { node, after: KNOCK }))
+    answer.unwrap_or(Err(CallError::Deadline { node, after: BOOTSTRAP_REQUEST }))
 }
 
 async fn ask(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
@@ -88,7 +100,7 @@ async fn ask(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Resul
 
 impl CallError {
     /// True if the peer's release has no bootstrap RPC.
-    pub fn lacks_door(&self) -> bool {
+    pub fn lacks_bootstrap(&self) -> bool {
         // TLS has one alert for every protocol that it does not offer.
         matches!(self.dial(), Some(DialError::Broken(_, LinkFailure::NoJoins)))
     }

@@ -201,7 +201,7 @@ impl Dialer {
     }
 
     /// A bootstrap connection to a peer.
-    pub async fn door(&self, peer: &Arc<DialedPeer>) -> Result<quinn::Connection, DialError> {
+    pub async fn bootstrap_handler(&self, peer: &Arc<DialedPeer>) -> Result<quinn::Connection, DialError> {
         let key = self.core.members.snapshot().get(peer.node).ok_or(DialError::NoAddress)?.key;
         race(&self.core, &self.socket, peer, ExpectedServer::Door(key)).await
     }

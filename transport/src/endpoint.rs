@@ -69,7 +69,7 @@ pub(crate) struct EndpointCore {
     pub clock: Clock,
     pub gate: HandshakeGate,
     pub desk: OpenInvites,
-    pub door: OnceLock<Arc<dyn BootstrapHandler>>,
+    pub bootstrap_handler: OnceLock<Arc<dyn BootstrapHandler>>,
 }
 
 impl EndpointCore {
@@ -107,8 +107,9 @@ impl Endpoint {
         let EndpointConfig { identity, members, incarnation, services, clock } = config;
         let gate = HandshakeGate::default();
         let desk = OpenInvites::default();
-        let door = OnceLock::new();
-        let core = Arc::new(EndpointCore { identity, members, incarnation, services, clock, gate, desk, door });
+        let bootstrap_handler = OnceLock::new();
+        let core =
+            Arc::new(EndpointCore { identity, members, incarnation, services, clock, gate, desk, bootstrap_handler });
         let configs = serve::ServerConfigs::new(&core)?;
         let socket = open_socket(addr, Some(configs.members.clone()))?;
         let local = socket.local_addr().map_err(|source| BindError::Socket { addr, source })?;
@@ -200,16 +201,17 @@ impl Endpoint {
         bulk::open(&link.connection, node, open, slot).await
     }
 
-    /// Lets `door` answer all bootstrap requests. Only the first one counts.
-    pub fn set_bootstrap_handler(&self, door: Arc<dyn BootstrapHandler>) {
-        self.0.core.door.get_or_init(|| door);
+    /// Lets `bootstrap_handler` answer all bootstrap requests. Only the first one counts.
+    pub fn set_bootstrap_handler(&self, bootstrap_handler: Arc<dyn BootstrapHandler>) {
+        self.0.core.bootstrap_handler.get_or_init(|| bootstrap_handler);
     }
 
     /// Sends one bootstrap request to `node`, on its own connection. It needs no link, and creates none.
-    pub async fn knock(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
+    pub async fn bootstrap_request(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
         let peer = self.0.dialer.peer(node)?;
-        let connection = self.0.dialer.door(&peer).await.map_err(|source| CallError::Unreachable { node, source })?;
-        bootstrap_rpc::knock(&connection, node, body).await
+        let connection =
+            self.0.dialer.bootstrap_handler(&peer).await.map_err(|source| CallError::Unreachable { node, source })?;
+        bootstrap_rpc::bootstrap_request(&connection, node, body).await
     }
 
     /// Opens `invite` on this node, until it expires, is used, or is closed. `host` speaks for the zone.

@@ -10,7 +10,7 @@ const INNER: [&str; 8] = ["docker", "br-", "virbr", "lxcbr", "lxdbr", "podman", 
 
 /// Where an interface leads, the most useful first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Leads {
+enum InterfaceKind {
     Network,
     Tunnel,
     Inside,
@@ -22,20 +22,20 @@ enum Leads {
 struct Own {
     interface: String,
     ip: IpAddr,
-    leads: Leads,
+    leads: InterfaceKind,
 }
 
 impl Own {
     fn new(interface: String, ip: IpAddr, up: bool, point_to_point: bool) -> Self {
         let named = |beginnings: &[&str]| beginnings.iter().any(|b| interface.starts_with(b));
         let leads = if !up || ip.is_loopback() {
-            Leads::Nowhere
+            InterfaceKind::Nowhere
         } else if point_to_point || named(&TUNNELS) {
-            Leads::Tunnel
+            InterfaceKind::Tunnel
         } else if named(&INNER) {
-            Leads::Inside
+            InterfaceKind::Inside
         } else {
-            Leads::Network
+            InterfaceKind::Network
         };
         Self { interface, ip, leads }
     }
@@ -66,7 +66,7 @@ impl Interfaces {
     /// The addresses at which other machines reach a socket that listens on `listen`.
     pub fn serving(&self, listen: IpAddr) -> Vec<IpAddr> {
         let serves = |ip: &IpAddr| *ip == listen || (listen.is_unspecified() && (listen.is_ipv6() || ip.is_ipv4()));
-        self.0.iter().filter(|own| own.leads != Leads::Nowhere).map(|own| own.ip).filter(serves).collect()
+        self.0.iter().filter(|own| own.leads != InterfaceKind::Nowhere).map(|own| own.ip).filter(serves).collect()
     }
 
     /// Those of [`Self::serving`] worth advertising: one of each IPv6 network, and none that needs a scope.
@@ -92,7 +92,7 @@ impl Interfaces {
             let beside = self.0.iter().any(|s| s.ip == source && s.interface == own.interface);
             own.ip == source || (beside && same_v6_network(source, peer) && (own.ip.is_ipv4() || needs_scope(source)))
         };
-        let mut usable = self.0.iter().filter(|own| own.leads != Leads::Nowhere && !needs_scope(own.ip));
+        let mut usable = self.0.iter().filter(|own| own.leads != InterfaceKind::Nowhere && !needs_scope(own.ip));
         usable.find(|own| routes.iter().any(|route| faces(own, route))).map(|own| own.ip)
     }
 }

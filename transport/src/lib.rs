@@ -43,7 +43,7 @@ pub use identity::{IdentityError, NewNode, NodeIdentity};
 pub use interfaces::Interfaces;
 pub use invite::{InviteCode, InviteError, InviteRole, TokenHash, zone_fingerprint};
 pub use join::{JoinError, JoinHost, Joined, Joiner, TooManyInvites, join};
-pub use mdns::{Nearby, NearbyError};
+pub use mdns::{MdnsDiscovery, NearbyError};
 pub use members::{LinkMember, LinkMembers, MemberView, MembersError};
 pub use rpc::{BoxFuture, RpcCaller, RpcHandler, RpcServices, kind};
 pub use tls::TlsError;

@@ -18,7 +18,7 @@ const SERVICE: &str = "_zoneward._udp.local.";
 pub struct NearbyError(#[from] mdns_sd::Error);
 
 /// Announces this node and listens for the others, until it is dropped.
-pub struct Nearby {
+pub struct MdnsDiscovery {
     zone: ZoneId,
     events: Receiver<ServiceEvent>,
     responder: Responder,
@@ -39,7 +39,7 @@ fn instance(zone: ZoneId, node: NodeId) -> String {
     format!("{:.32}", sha256(&[b"zoneward/1 mdns", &zone.0, &node.0]).to_string())
 }
 
-impl Nearby {
+impl MdnsDiscovery {
     /// Starts on the interfaces that have these addresses.
     pub fn start(zone: ZoneId, me: NodeId, addresses: &[IpAddr], port: u16) -> Result<Self, NearbyError> {
         let name = instance(zone, me);

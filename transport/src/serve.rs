@@ -28,7 +28,7 @@ use crate::wire::{
 /// The TLS settings for peers: for members only, for bootstrap callers too, and for joining nodes too.
 pub(crate) struct ServerConfigs {
     pub members: quinn::ServerConfig,
-    pub knocks: quinn::ServerConfig,
+    pub polls: quinn::ServerConfig,
     pub joins: quinn::ServerConfig,
 }
 
@@ -45,7 +45,7 @@ impl ServerConfigs {
         };
         Ok(Self {
             members: make(UnauthenticatedUses::None)?,
-            knocks: make(UnauthenticatedUses::Knock)?,
+            polls: make(UnauthenticatedUses::Knock)?,
             joins: make(UnauthenticatedUses::KnockOrJoin)?,
         })
     }
@@ -58,7 +58,7 @@ pub(crate) async fn accept(
     socket: quinn::Endpoint,
     configs: ServerConfigs,
 ) {
-    let [members, knocks, joins] = [configs.members, configs.knocks, configs.joins].map(Arc::new);
+    let [members, polls, joins] = [configs.members, configs.polls, configs.joins].map(Arc::new);
     while let Some(incoming) = socket.accept().await {
         let ip = incoming.remote_address().ip().to_canonical();
         let proven = incoming.remote_address_validated() || !incoming.may_retry();
@@ -75,8 +75,12 @@ pub(crate) async fn accept(
         };
         let config = if core.desk.any_open((core.clock)()) {
             joins.clone()
-        } else if core.door.get().is_some_and(|door| door.accepts_unauthenticated()) {
-            knocks.clone()
+        } else if core
+            .bootstrap_handler
+            .get()
+            .is_some_and(|bootstrap_handler| bootstrap_handler.accepts_unauthenticated())
+        {
+            polls.clone()
         } else {
             members.clone()
         };

@@ -23,7 +23,7 @@ pub mod timeline;
 
 use std::collections::BTreeMap;
 
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_sectors::crypto::{Secret32, hkdf32};
 use zoneward_sectors::ids::{LayerId, TargetId, ZoneAlias};
 
@@ -41,6 +41,6 @@ fn is_compacted(folded: &BTreeMap<LayerId, u32>, run: LayerId, number: u32) -> b
 }
 
 /// Whether the log that a database's base has stored covers this time.
-fn is_in_stored_log(base: &MomentBase, at_ms: u64) -> bool {
+fn is_in_stored_log(base: &RecoveryPointBase, at_ms: u64) -> bool {
     base.log.is_some_and(|log| log.holds(at_ms))
 }

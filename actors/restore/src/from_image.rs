@@ -15,7 +15,7 @@ use zoneward_sectors::extract::{
 };
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::is_zero;
-use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport, WithoutRights};
+use zoneward_sectors::restore::{PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta};
 use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, ImageEntry};
 use zoneward_zone::Zone;
@@ -51,7 +51,7 @@ pub fn restore(
         is_new,
         progress,
         report: RestoreReport::default(),
-        rights: WithoutRights::default(),
+        rights: PrivilegeFilter::default(),
         above: Vec::new(),
     };
     copy.entry(&top, if is_dir { b"" } else { &top.child.name })?;
@@ -86,7 +86,7 @@ struct ImageCopy<'a> {
     is_new: bool,
     progress: &'a RestoreProgress,
     report: RestoreReport,
-    rights: WithoutRights,
+    rights: PrivilegeFilter,
     /// The inodes of the folders above. In a damaged file system, a folder may hold itself.
     above: Vec<u64>,
 }

@@ -33,7 +33,7 @@ use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
 use zoneward_sectors::scan::walk::ScanScope;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::mirrors::{
     MirrorContent, MirrorExchange, MirrorLock, MirrorLog, MirrorRecords, MirrorSubtree, OlderVersion, VersionStage,
 };
@@ -74,8 +74,8 @@ impl MirrorError {
     }
 }
 
-impl From<HomeError> for MirrorError {
-    fn from(e: HomeError) -> Self {
+impl From<StateDirError> for MirrorError {
+    fn from(e: StateDirError) -> Self {
         Self::Zone(e.into())
     }
 }
@@ -144,7 +144,7 @@ pub struct MirrorTrees {
 
 impl MirrorTrees {
     /// `None` while somebody else holds the lock.
-    pub fn try_lock(home: &Path, source: SourceId) -> Result<Option<Self>, HomeError> {
+    pub fn try_lock(home: &Path, source: SourceId) -> Result<Option<Self>, StateDirError> {
         let records = MirrorRecords::of(home, source);
         let Some(lock) = records.try_lock(MirrorLock::Files)? else { return Ok(None) };
         Ok(Some(Self { source, intent_log: records.intent_log()?, records, _lock: lock }))
@@ -154,7 +154,7 @@ impl MirrorTrees {
         Path::new(OsStr::from_bytes(&self.intent_log.path))
     }
 
-    fn save(&self) -> Result<(), HomeError> {
+    fn save(&self) -> Result<(), StateDirError> {
         self.records.set_intent_log(&self.intent_log)
     }
 
@@ -184,7 +184,7 @@ impl MirrorTrees {
     }
 
     /// Notes that only a manual takeover is allowed in this turn.
-    pub fn wait_for_person(&mut self, turn: u64) -> Result<(), HomeError> {
+    pub fn wait_for_person(&mut self, turn: u64) -> Result<(), StateDirError> {
         self.intent_log.waits_in_turn = Some(turn);
         self.save()
     }
@@ -231,7 +231,7 @@ impl MirrorTrees {
     }
 
     /// Forgets all trees. Their files stay.
-    pub fn forget(&mut self) -> Result<(), HomeError> {
+    pub fn forget(&mut self) -> Result<(), StateDirError> {
         self.intent_log = MirrorLog::default();
         self.save()
     }
@@ -523,7 +523,7 @@ impl MirrorTrees {
         Ok(())
     }
 
-    fn set_stage(&mut self, name: &str, stage: VersionStage) -> Result<(), HomeError> {
+    fn set_stage(&mut self, name: &str, stage: VersionStage) -> Result<(), StateDirError> {
         for older in &mut self.intent_log.older {
             if older.name == name {
                 older.stage = stage;
@@ -532,7 +532,7 @@ impl MirrorTrees {
         self.save()
     }
 
-    fn forget_older(&mut self, name: &str) -> Result<(), HomeError> {
+    fn forget_older(&mut self, name: &str) -> Result<(), StateDirError> {
         self.intent_log.older.retain(|older| older.name != name);
         self.save()
     }

@@ -388,7 +388,7 @@ fn is_mostly_gone(zone: &Zone, task: &Task, lines: &[CatalogLine]) -> Result<boo
 mod tests {
     use serde_json::{from_value, json};
     use zoneward_model::records::TaskState;
-    use zoneward_model::sources::continuous::{FoldedRun, MomentBase, RunEnd, SourceCompaction};
+    use zoneward_model::sources::continuous::{CompactedRun, RecoveryPointBase, RunEnd, SourceCompaction};
     use zoneward_sectors::ids::{LayerId, NodeId};
     use zoneward_sectors::keys::owner::RsaSize;
     use zoneward_targets::Url;
@@ -412,7 +412,7 @@ mod tests {
     }
 
     /// The checkpoint that made a base.
-    fn backup(seq: u64, base: MomentBase) -> Checkpoint {
+    fn backup(seq: u64, base: RecoveryPointBase) -> Checkpoint {
         let record = json!({
             "id": base.id, "seq": seq, "kind": "full", "state": "published", "node": base.node,
             "started_ms": base.read_ms, "tasks": [],
@@ -429,15 +429,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let zone = empty_zone(dir.path());
         let laptop = NodeId([2; 16]);
-        let read = MomentBase { id: CheckpointId([3; 16]), node: laptop, read_ms: 1000, log: None, taken: None };
+        let read = RecoveryPointBase { id: CheckpointId([3; 16]), node: laptop, read_ms: 1000, log: None, taken: None };
         // Another device has made a backup of the laptop's first three moments.
         let end = RunEnd { base: read.id, rank: 0, next: 3 };
-        let taken = MomentBase { id: CheckpointId([4; 16]), read_ms: 5000, taken: Some(end), ..read };
+        let taken = RecoveryPointBase { id: CheckpointId([4; 16]), read_ms: 5000, taken: Some(end), ..read };
         for (moments, changed_ms, is_newer) in [(4, 2000, true), (4, 6000, true), (3, 5000, false), (3, 6000, false)] {
             let id = LayerId([5; 16]);
             let spans = vec![TimeSpan { from_ms: 1000, until_ms: changed_ms }];
             let run =
-                FoldedRun { run: id, base: read.id, rank: 0, first: 0, next: moments, last: id, changed_ms, spans };
+                CompactedRun { run: id, base: read.id, rank: 0, first: 0, next: moments, last: id, changed_ms, spans };
             // A timeline joins the moments of folds and of journals alike.
             let mut newest = backup(2, taken);
             newest.folds.push(SourceCompaction { source: SOURCE, layers: Vec::new(), runs: vec![run] });
@@ -471,7 +471,8 @@ mod tests {
     fn a_reader_gets_the_moments_that_were_folded_after_it_had_loaded_the_state() {
         let dir = tempfile::tempdir().unwrap();
         let zone = empty_zone(dir.path());
-        let first = MomentBase { id: CheckpointId([3; 16]), node: zone.node(), read_ms: 1000, log: None, taken: None };
+        let first =
+            RecoveryPointBase { id: CheckpointId([3; 16]), node: zone.node(), read_ms: 1000, log: None, taken: None };
         let mut state = zone.state().clone();
         state.sources.insert(SOURCE, Source::new(SOURCE, b"/notes".to_vec(), vec![zone.node()]));
         state.checkpoints.insert(first.id, backup(1, first));
@@ -479,11 +480,12 @@ mod tests {
         let stale = Zone::with_authority(zone.home.clone(), daemon.clone()).unwrap();
 
         // The next backup folds a run, and no journal of it is left.
-        let second = MomentBase { id: CheckpointId([4; 16]), read_ms: 5000, ..first };
+        let second = RecoveryPointBase { id: CheckpointId([4; 16]), read_ms: 5000, ..first };
         let id = LayerId([5; 16]);
         let span = TimeSpan { from_ms: 1000, until_ms: 4000 };
         let spans = vec![span];
-        let run = FoldedRun { run: id, base: first.id, rank: 0, first: 0, next: 3, last: id, changed_ms: 3000, spans };
+        let run =
+            CompactedRun { run: id, base: first.id, rank: 0, first: 0, next: 3, last: id, changed_ms: 3000, spans };
         let mut folding = backup(2, second);
         folding.folds.push(SourceCompaction { source: SOURCE, layers: Vec::new(), runs: vec![run] });
         state.checkpoints.insert(second.id, folding);

@@ -97,7 +97,7 @@ enum MadeContent {
 
 /// A directory or a link that no catalog holds.
 #[derive(Debug)]
-struct Made {
+struct SyntheticEntry {
     content: MadeContent,
     when: Stamp,
 }
@@ -116,7 +116,7 @@ pub type WarningSink = Box<dyn Fn(&Text) + Send + Sync>;
 /// Checkpoints as a tree.
 pub struct MountView {
     still: Arc<FrozenZone>,
-    made: Vec<Made>,
+    made: Vec<SyntheticEntry>,
     root: Child,
     trees: Vec<Tree>,
     seeker: Seeker,
@@ -156,7 +156,7 @@ impl MountView {
             owner,
         };
         let when = shown.last().map(|s| s.made).unwrap_or_default();
-        view.made.push(Made { content: MadeContent::Dir(BTreeMap::new()), when });
+        view.made.push(SyntheticEntry { content: MadeContent::Dir(BTreeMap::new()), when });
         if alone {
             for checkpoint in shown {
                 view.root = view.add_checkpoint(checkpoint, Some(0));
@@ -171,14 +171,14 @@ impl MountView {
             let latest = view.make(MadeContent::Link(newest.name.clone()), newest.made);
             folders.insert(b"latest".to_vec(), Child::Made(latest));
         }
-        if let Some(Made { content: MadeContent::Dir(all), .. }) = view.made.first_mut() {
+        if let Some(SyntheticEntry { content: MadeContent::Dir(all), .. }) = view.made.first_mut() {
             *all = folders;
         }
         view
     }
 
     fn make(&mut self, content: MadeContent, when: Stamp) -> usize {
-        self.made.push(Made { content, when });
+        self.made.push(SyntheticEntry { content, when });
         self.made.len() - 1
     }
 
@@ -203,7 +203,7 @@ impl MountView {
             for name in above.split(|b| *b == b'/').filter(|n| !n.is_empty()) {
                 here = self.dir_in(here, name, shown.made);
             }
-            if let Some(Made { content: MadeContent::Dir(all), .. }) = self.made.get_mut(here) {
+            if let Some(SyntheticEntry { content: MadeContent::Dir(all), .. }) = self.made.get_mut(here) {
                 all.insert(last.to_vec(), Child::Tree(tree));
             }
         }
@@ -212,24 +212,24 @@ impl MountView {
 
     /// The directory of this name in a directory, made if it is not there.
     fn dir_in(&mut self, parent: usize, name: &[u8], when: Stamp) -> usize {
-        if let Some(Made { content: MadeContent::Dir(all), .. }) = self.made.get(parent)
+        if let Some(SyntheticEntry { content: MadeContent::Dir(all), .. }) = self.made.get(parent)
             && let Some(Child::Made(known)) = all.get(name)
         {
             return *known;
         }
         let new = self.make(MadeContent::Dir(BTreeMap::new()), when);
-        if let Some(Made { content: MadeContent::Dir(all), .. }) = self.made.get_mut(parent) {
+        if let Some(SyntheticEntry { content: MadeContent::Dir(all), .. }) = self.made.get_mut(parent) {
             all.insert(name.to_vec(), Child::Made(new));
         }
         new
     }
 
     /// The tree of an inode number, and the number of the entry in it.
-    fn split(&self, ino: u64) -> Spot {
+    fn split(&self, ino: u64) -> InodeLocation {
         match ((ino >> TREE_BITS).checked_sub(1), self.root) {
-            (None, Child::Tree(root)) if ino == ROOT_INO => Spot::In(root, ROOT),
-            (None, _) => Spot::Made(ino.saturating_sub(1) as usize),
-            (Some(tree), _) => Spot::In(tree as usize, ino & ((1 << TREE_BITS) - 1)),
+            (None, Child::Tree(root)) if ino == ROOT_INO => InodeLocation::In(root, ROOT),
+            (None, _) => InodeLocation::Made(ino.saturating_sub(1) as usize),
+            (Some(tree), _) => InodeLocation::In(tree as usize, ino & ((1 << TREE_BITS) - 1)),
         }
     }
 
@@ -292,7 +292,7 @@ impl MountView {
 
     /// Whether looking up `name` in this inode, or listing it, needs no catalog and so never waits.
     pub fn is_quick(&self, ino: u64, name: Option<&[u8]>) -> bool {
-        let Spot::Made(i) = self.split(ino) else { return false };
+        let InodeLocation::Made(i) = self.split(ino) else { return false };
         let Ok(children) = self.made_dir(i) else { return true };
         match name {
             Some(name) => !matches!(children.get(name), Some(Child::Tree(_))),
@@ -350,8 +350,8 @@ impl MountView {
 
     pub fn node(&self, ino: u64) -> Result<MountAttributes, MountFault> {
         match self.split(ino) {
-            Spot::Made(i) => self.made_node(i),
-            Spot::In(tree, at) => Ok(self.node_of(tree, at, &self.inode(tree, at)?.entry)),
+            InodeLocation::Made(i) => self.made_node(i),
+            InodeLocation::In(tree, at) => Ok(self.node_of(tree, at, &self.inode(tree, at)?.entry)),
         }
     }
 
@@ -371,8 +371,8 @@ impl MountView {
 
     pub fn lookup(&self, parent: u64, name: &[u8]) -> Result<MountAttributes, MountFault> {
         match self.split(parent) {
-            Spot::Made(i) => self.of_ref(*self.made_dir(i)?.get(name).ok_or(MountFault::Missing)?),
-            Spot::In(tree, at) => {
+            InodeLocation::Made(i) => self.of_ref(*self.made_dir(i)?.get(name).ok_or(MountFault::Missing)?),
+            InodeLocation::In(tree, at) => {
                 let place = join(&self.dir(tree, at)?.entry.path, name);
                 let found = self.tree(tree)?.find(place.clone()).map_err(|e| self.unreadable(tree, &place, &e))?;
                 let named = found.ok_or(MountFault::Missing)?;
@@ -386,14 +386,14 @@ impl MountView {
     /// `from` is 0, or one more than the position of the last name that was taken.
     pub fn list(&self, ino: u64, from: u64, take: &mut dyn FnMut(u64, &MountEntry) -> bool) -> Result<(), MountFault> {
         match self.split(ino) {
-            Spot::Made(i) => {
+            InodeLocation::Made(i) => {
                 for (n, (name, r)) in self.made_dir(i)?.iter().enumerate().skip(from as usize) {
                     if !take(n as u64, &self.made_name(name, *r)?) {
                         break;
                     }
                 }
             }
-            Spot::In(tree, at) => {
+            InodeLocation::In(tree, at) => {
                 let dir = &self.dir(tree, at)?.entry.path;
                 let numbered = self.tree(tree)?;
                 let failed = |e| self.unreadable(tree, dir, &e);
@@ -436,31 +436,31 @@ impl MountView {
 
     pub fn link(&self, ino: u64) -> Result<Vec<u8>, MountFault> {
         match self.split(ino) {
-            Spot::Made(i) => match self.made.get(i).map(|m| &m.content) {
+            InodeLocation::Made(i) => match self.made.get(i).map(|m| &m.content) {
                 Some(MadeContent::Link(to)) => Ok(to.clone()),
                 _ => Err(MountFault::Missing),
             },
-            Spot::In(tree, at) => Ok(self.inode(tree, at)?.entry.link.clone()),
+            InodeLocation::In(tree, at) => Ok(self.inode(tree, at)?.entry.link.clone()),
         }
     }
 
     pub fn xattrs(&self, ino: u64) -> Result<Xattrs, MountFault> {
         match self.split(ino) {
-            Spot::Made(_) => Ok(Xattrs::new()),
-            Spot::In(tree, at) => Ok(self.inode(tree, at)?.entry.xattrs.clone()),
+            InodeLocation::Made(_) => Ok(Xattrs::new()),
+            InodeLocation::In(tree, at) => Ok(self.inode(tree, at)?.entry.xattrs.clone()),
         }
     }
 
     /// Bytes of a file, checked: fewer than asked for only at its end.
     pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Bytes, MountFault> {
-        let Spot::In(tree, at) = self.split(ino) else { return Err(MountFault::Missing) };
+        let InodeLocation::In(tree, at) = self.split(ino) else { return Err(MountFault::Missing) };
         let file = self.inode(tree, at)?;
         self.content.read(ino, &*file, offset, len).map_err(|e| self.unreadable(tree, &file.entry.path, &e))
     }
 
     /// Where the next data or the next hole begins, from `offset` on; `None` behind the end.
     pub fn seek(&self, ino: u64, offset: u64, data: bool) -> Result<Option<u64>, MountFault> {
-        let Spot::In(tree, at) = self.split(ino) else { return Err(MountFault::Missing) };
+        let InodeLocation::In(tree, at) = self.split(ino) else { return Err(MountFault::Missing) };
         let file = self.inode(tree, at)?;
         let failed = |e| self.unreadable(tree, &file.entry.path, &e);
         if offset >= file.size() {
@@ -478,7 +478,7 @@ impl MountView {
 }
 
 /// Where an inode number leads.
-enum Spot {
+enum InodeLocation {
     Made(usize),
     In(usize, u64),
 }

@@ -8,7 +8,7 @@
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights, restore,
+    PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, restore,
 };
 use zoneward_sectors::tree::entry::{Entry, is_at_or_below};
 use zoneward_zone::storage::copy_reader::SectorOpener;
@@ -25,13 +25,17 @@ pub(crate) struct ForeignParts {
     pub tops: Vec<Vec<u8>>,
     /// Reports name the entries below this path.
     pub name: Vec<u8>,
-    pub filter: WithoutRights,
+    pub filter: PrivilegeFilter,
 }
 
 impl ForeignParts {
     /// All of the stream, or none of it.
     pub fn all_if(is_foreign: bool, name: &[u8]) -> Self {
-        Self { tops: Vec::from_iter(is_foreign.then(Vec::new)), name: name.to_vec(), filter: WithoutRights::default() }
+        Self {
+            tops: Vec::from_iter(is_foreign.then(Vec::new)),
+            name: name.to_vec(),
+            filter: PrivilegeFilter::default(),
+        }
     }
 
     /// Returns `false` if the entry must be skipped.

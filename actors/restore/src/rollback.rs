@@ -29,7 +29,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, StateDir, real};
+use zoneward_zone::home::{StateDir, StateDirError, real};
 use zoneward_zone::util::clock::now_ms;
 
 pub use crate::rollback::intent_log::{RollbackLog, RollbackPhase, Swap, SwapStep};
@@ -59,8 +59,8 @@ pub enum RollbackError {
     WrongStep,
 }
 
-impl From<HomeError> for RollbackError {
-    fn from(e: HomeError) -> Self {
+impl From<StateDirError> for RollbackError {
+    fn from(e: StateDirError) -> Self {
         Self::Zone(e.into())
     }
 }

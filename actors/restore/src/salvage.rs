@@ -218,7 +218,7 @@ enum Age {
 }
 
 /// The action for the member with a path: its age, and the folder above it. `None`: it is skipped.
-type SalvageOutcome<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
+type MemberSelector<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
 
 /// The suffix that a member's file gets. It is empty if the file may take or replace its own name. `None`: the existing
 /// file stays, and the member is skipped.
@@ -358,7 +358,7 @@ impl<'a> Output<'a> {
     fn take(
         &mut self,
         (count, segment): (u64, &dyn Fn(u64) -> Option<Vec<u8>>),
-        outcome: SalvageOutcome<'_>,
+        outcome: MemberSelector<'_>,
     ) -> Result<bool, ZoneError> {
         let lost = RefCell::new(HashSet::new());
         let stop = self.stop;

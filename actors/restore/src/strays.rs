@@ -25,7 +25,7 @@ use crate::planning::filter::RequestedPart;
 use crate::tree::{Branch, join};
 
 /// Zoneward's own files and folders on this machine, by real paths.
-struct Own {
+struct OwnPaths {
     /// The zone's state directory, and its targets.
     folders: Vec<PathBuf>,
     kits: BTreeSet<PathBuf>,
@@ -56,7 +56,7 @@ fn itself(path: &Path) -> PathBuf {
     }
 }
 
-impl Own {
+impl OwnPaths {
     fn new(zone: &Zone, at: &Path) -> Result<Self, ZoneError> {
         Ok(Self {
             stores: zoneward_sources::excludes::own::stores(zone),
@@ -97,7 +97,7 @@ pub(super) fn strays_of(
     each: &mut dyn FnMut(&mut Extractor<'_>, &[u8]),
 ) -> Result<Vec<UnlistableDir>, ZoneError> {
     let at = PathBuf::from(OsString::from_vec(below(dir, &branch.top)));
-    let own = Own::new(zone, &at)?;
+    let own = OwnPaths::new(zone, &at)?;
     let stays = |path: &[u8], is_dir: bool| {
         let place = join(&branch.top, path);
         let here = at.join(OsStr::from_bytes(path));

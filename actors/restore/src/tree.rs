@@ -83,7 +83,7 @@ impl PlacedSource {
     }
 }
 
-struct Speaker {
+struct BranchSource {
     held: HeldSource,
     at: Vec<u8>,
     mute: bool,
@@ -92,7 +92,7 @@ struct Speaker {
     looked: ScanRecord,
 }
 
-impl Speaker {
+impl BranchSource {
     /// Whether its patterns include a path inside it, and all folders above that. False if they cannot be used.
     fn admits(&self, path: &[u8], is_dir: bool) -> bool {
         let Some(is_excluded) = &self.looked.left_out else { return false };
@@ -114,7 +114,7 @@ pub struct Branch {
     base: Vec<u8>,
     checkpoint: CheckpointId,
     /// The one scanned last comes first.
-    speakers: Arc<Vec<Speaker>>,
+    speakers: Arc<Vec<BranchSource>>,
 }
 
 impl std::fmt::Debug for Branch {
@@ -145,10 +145,10 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<PlacedSour
         let Some(source) = state.source_ever(held.source) else { continue };
         let looked = ScanRecord::new(state, source, task, &held.name, &at);
         let has_undated_folders = source.is_remote() || state.bucket_of(&source.path).is_some();
-        speakers.push(Speaker { held, at, mute, has_undated_folders, looked });
+        speakers.push(BranchSource { held, at, mute, has_undated_folders, looked });
     }
     speakers.sort_by(|a, b| path_cmp(&a.at, &b.at));
-    let mut groups: Vec<(Vec<u8>, Vec<Speaker>)> = Vec::new();
+    let mut groups: Vec<(Vec<u8>, Vec<BranchSource>)> = Vec::new();
     for speaker in speakers {
         match groups.last_mut() {
             Some((top, group)) if is_at_or_below(&speaker.at, &top[..]) => group.push(speaker),

@@ -33,7 +33,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::util::log::chain;
 use zoneward_zone::util::paths::absolute;
 
-pub use self::changed::OtherChange;
+pub use self::changed::UnexplainedMassChange;
 use crate::moment::private::PrivateState;
 use crate::moment::{self, ZoneAtTime};
 use crate::{RestoreOptions, RestoreRequest, restore_over_corruption};
@@ -47,7 +47,7 @@ pub struct Undo {
     pub ruin: RansomwareDamage,
     /// Files that were deleted since the last good backup. They stay so.
     pub gone: Vec<Vec<u8>>,
-    pub other_change: Option<OtherChange>,
+    pub other_change: Option<UnexplainedMassChange>,
     /// The folder on this node was examined, and can be repaired in place. Otherwise the newest stored state was
     /// examined.
     pub is_live: bool,

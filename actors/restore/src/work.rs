@@ -17,7 +17,7 @@ use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::extract::{DisplacedFolders, ExtractRoot, Extractor};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
+    PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry,
 };
 use zoneward_sectors::tree::ancestors::{self, ParentFolder};
 use zoneward_zone::Zone;
@@ -159,7 +159,7 @@ impl<'a> RestoreRun<'a> {
         let foreign = origin::foreign(self.zone, doubted.into_iter())?;
         let tops = branch.sources().zip(branch.tops()).filter(|(held, _)| foreign.contains(&held.source));
         let tops = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
-        let foreign = ForeignParts { tops, name: branch.top.clone(), filter: WithoutRights::default() };
+        let foreign = ForeignParts { tops, name: branch.top.clone(), filter: PrivilegeFilter::default() };
         let mut fetched = Vec::new();
         for (top, access) in self.fetched_in(branch) {
             fetched.push((top, AccessInheritance::new(access, self.dir.join(OsStr::from_bytes(&branch.top)))));

@@ -22,7 +22,7 @@ const SIZE_MIN: u64 = 20;
 
 /// How the backups of a source can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SourceNature {
+pub(crate) enum ComparisonKind {
     /// Entries that a scan compares one by one.
     Files,
     /// Disks, whose blocks keep their offsets.

@@ -8,7 +8,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use crate::consent::admission::{AdmissionChecks, Admitted};
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kinds::shared::tool::WaitLimits;
 use crate::ready::ReadySource;
 use crate::survey::Survey;
@@ -23,7 +23,7 @@ pub(crate) trait SourceKind: AdmissionChecks + Sync {
     /// Makes the members ready to be read. Dropping `ReadySource` cleans up; after a crash, the next start does.
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<ReadySource, ZoneError>;
 
-    fn nature(&self, source: &Source) -> SourceNature;
+    fn nature(&self, source: &Source) -> ComparisonKind;
 
     /// The facts of a source in a checkpoint, for a node that does not remember them. The current ones come from its
     /// shape.

@@ -21,7 +21,7 @@ pub use self::takeover::{backup_in_doubt, may_be_older_copy, note_back, noted_ba
 use self::turnover::{Turnover, rewritten_percent};
 use crate::Pass;
 use crate::dispatch::kind_in;
-use crate::facts::{SourceFacts, SourceNature, digest};
+use crate::facts::{ComparisonKind, SourceFacts, digest};
 use crate::survey::Survey;
 
 /// After one mass change, another of the same sort within this time counts as routine, and raises no alarm. This covers
@@ -40,7 +40,7 @@ const UNPROVEN: &str =
 /// A node's record of a non-folder source. It is stored as JSON in `Source::grounds`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Record {
+struct SourceBaseline {
     facts: Option<SourceFacts>,
     /// The digest of the source's patterns. Facts that were taken with other patterns cannot be compared.
     excludes: u32,
@@ -59,7 +59,7 @@ enum MassChange {
     Rewritten(u64),
 }
 
-impl Record {
+impl SourceBaseline {
     fn of(zone: &Zone, source: &Source) -> Option<Self> {
         serde_json::from_str(source.grounds.get(&zone.node())?.workload_record.as_ref()?).ok()
     }
@@ -68,7 +68,7 @@ impl Record {
     /// the source. `sizes` are those before and now.
     fn note(
         &mut self,
-        nature: SourceNature,
+        nature: ComparisonKind,
         sizes: Option<(u64, u64)>,
         bytes: Option<Turnover>,
         at_ms: u64,
@@ -89,9 +89,9 @@ impl Record {
         if is_recurring { None } else { Some(MassChange::Shrunk(percent)) }
     }
 
-    fn note_rewriting(&mut self, nature: SourceNature, bytes: Option<Turnover>, at_ms: u64) -> Option<MassChange> {
+    fn note_rewriting(&mut self, nature: ComparisonKind, bytes: Option<Turnover>, at_ms: u64) -> Option<MassChange> {
         let bytes = bytes?;
-        let has_stable_bytes = matches!(nature, SourceNature::Images | SourceNature::Dump);
+        let has_stable_bytes = matches!(nature, ComparisonKind::Images | ComparisonKind::Dump);
         if !has_stable_bytes || bytes.before < REWRITTEN_LEN_MIN {
             return None;
         }
@@ -103,7 +103,7 @@ impl Record {
         let is_recurring = self.rewritten_ms.abs_diff(at_ms) <= RECURRENCE_MS;
         self.rewritten_ms = at_ms;
         // Many dumps change completely each time, so one must have been stable before.
-        let is_usually_calm = self.was_calm || nature == SourceNature::Images;
+        let is_usually_calm = self.was_calm || nature == ComparisonKind::Images;
         if percent > 50 && is_usually_calm && !is_recurring { Some(MassChange::Rewritten(percent)) } else { None }
     }
 }
@@ -134,7 +134,7 @@ fn last_backup<'a>(zone: &'a Zone, source: &Source) -> Option<(&'a Checkpoint, &
 /// The facts of the last backup: as this node remembers them, or else as they are stored.
 fn facts_before(zone: &Zone, source: &Source) -> Result<Option<SourceFacts>, ZoneError> {
     let Some((last, _)) = last_backup(zone, source) else { return Ok(None) };
-    if let Some(record) = Record::of(zone, source) {
+    if let Some(record) = SourceBaseline::of(zone, source) {
         let has_same_patterns = record.excludes == excludes_of(source);
         return Ok(if has_same_patterns { record.facts } else { None });
     }
@@ -183,7 +183,7 @@ pub fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), 
     }
     let zone = pass.zone;
     let kind = kind_in(zone.state(), source);
-    let has_files = kind.nature(source) == SourceNature::Files;
+    let has_files = kind.nature(source) == ComparisonKind::Files;
     let place = kind.check_place(zone, source, scan);
     // On a new node, an empty folder is one that is not restored yet.
     if has_files && matches!(place, Ok(()) | Err(ZoneError::SourceEmpty { .. })) {
@@ -221,7 +221,7 @@ pub struct Judgement {
 pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneError> {
     let PackedSource { checkpoint, source, facts, .. } = reading;
     let nature = kind_in(zone.state(), source).nature(source);
-    let known = Record::of(zone, source);
+    let known = SourceBaseline::of(zone, source);
     let has_other_patterns = known.as_ref().is_some_and(|record| record.excludes != excludes_of(source));
     let mut record = known.unwrap_or_default();
     let mut mass_change_percent = None;
@@ -243,10 +243,10 @@ pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneEr
 /// percent that has suddenly changed or gone.
 fn compare_with_last(
     zone: &Zone,
-    nature: SourceNature,
+    nature: ComparisonKind,
     last: &Task,
     reading: PackedSource<'_>,
-    record: &mut Record,
+    record: &mut SourceBaseline,
 ) -> Result<Option<u64>, ZoneError> {
     let source = reading.source;
     let before = facts_before(zone, source)?;
@@ -262,7 +262,7 @@ fn compare_with_last(
     }
     let sizes = sizes_to_compare(nature, facts, bytes);
     Ok(match record.note(nature, sizes, bytes, now_ms()) {
-        Some(MassChange::Rewritten(percent)) if nature == SourceNature::Dump => {
+        Some(MassChange::Rewritten(percent)) if nature == ComparisonKind::Dump => {
             confirm_by_content(zone, last, reading, percent)
         }
         Some(MassChange::Rewritten(percent) | MassChange::Shrunk(percent)) => Some(percent),
@@ -272,14 +272,14 @@ fn compare_with_last(
 
 /// The size of a source before and now: by its facts, or else by its bytes. `facts` are those before and now.
 fn sizes_to_compare(
-    nature: SourceNature,
+    nature: ComparisonKind,
     facts: Option<(&SourceFacts, &SourceFacts)>,
     bytes: Option<Turnover>,
 ) -> Option<(u64, u64)> {
-    if nature == SourceNature::Files {
+    if nature == ComparisonKind::Files {
         return None;
     }
-    if nature != SourceNature::Images
+    if nature != ComparisonKind::Images
         && let Some((before, now)) = facts
     {
         return before.totals(now);
@@ -303,15 +303,15 @@ fn confirm_by_content(zone: &Zone, last: &Task, reading: PackedSource<'_>, of_ch
 }
 
 /// Compares the stored bytes with those of the `last` backup. `None` if the bytes of such a source say nothing.
-fn turnover(zone: &Zone, nature: SourceNature, last: &Task, reading: PackedSource<'_>) -> Option<Turnover> {
-    if matches!(nature, SourceNature::Files | SourceNature::Log) {
+fn turnover(zone: &Zone, nature: ComparisonKind, last: &Task, reading: PackedSource<'_>) -> Option<Turnover> {
+    if matches!(nature, ComparisonKind::Files | ComparisonKind::Log) {
         return None;
     }
     let task = reading.checkpoint.tasks.iter().find(|task| task.source == reading.source.id)?;
     let builds_on_last = reading.has_base && reading.checkpoint.kind == CheckpointKind::Incremental;
     Some(match Turnover::between(zone, last, task) {
         // An image that is stored again gets other chunk boundaries, so its chunks say nothing.
-        Ok(bytes) if nature == SourceNature::Images && !builds_on_last => Turnover { kept: None, ..bytes },
+        Ok(bytes) if nature == ComparisonKind::Images && !builds_on_last => Turnover { kept: None, ..bytes },
         Ok(bytes) => bytes,
         Err(e) => {
             dropped::<(), _>("compare two catalogs", Err(e));
@@ -323,16 +323,16 @@ fn turnover(zone: &Zone, nature: SourceNature, last: &Task, reading: PackedSourc
 /// The reason to refuse a source by its bytes, if there is one. They decide where the facts cannot tell whether a
 /// source is the stored one. `is_new`: this is its first backup on this node. `facts` are those before and now.
 fn loss_by_bytes(
-    nature: SourceNature,
+    nature: ComparisonKind,
     is_new: bool,
     facts: Option<(&SourceFacts, &SourceFacts)>,
     bytes: Option<Turnover>,
 ) -> Option<&'static str> {
     let Some(bytes) = bytes else {
-        let is_unproven = nature == SourceNature::Log && is_new && facts.is_none();
+        let is_unproven = nature == ComparisonKind::Log && is_new && facts.is_none();
         return if is_unproven { Some(UNPROVEN) } else { None };
     };
-    if nature == SourceNature::Images
+    if nature == ComparisonKind::Images
         && let Some(kept) = bytes.kept
     {
         if kept >= bytes.before / 3 {
@@ -357,8 +357,8 @@ mod tests {
     use super::*;
 
     /// The alarms of daily backups, each with the percent of the bytes that it keeps, and the percent that it has.
-    fn alarms(nature: SourceNature, days: &[(u64, u64)]) -> Vec<Option<u64>> {
-        let mut record = Record::default();
+    fn alarms(nature: ComparisonKind, days: &[(u64, u64)]) -> Vec<Option<u64>> {
+        let mut record = SourceBaseline::default();
         let backup = |(day, (kept, now)): (u64, &(u64, u64))| {
             let bytes = Turnover { before: 100 << 20, now: *now << 20, kept: Some(*kept << 20) };
             let sudden = record.note(nature, Some((bytes.before, bytes.now)), Some(bytes), day * 24 * 3_600_000);
@@ -369,16 +369,16 @@ mod tests {
 
     #[test]
     fn only_a_change_that_does_not_recur_is_a_mass_change() {
-        assert_eq!(alarms(SourceNature::Dump, &[(99, 100), (10, 100), (10, 100)]), [None, Some(90), None]);
-        assert_eq!(alarms(SourceNature::Dump, &[(0, 100), (99, 100), (0, 100)]), [None; 3]);
-        assert_eq!(alarms(SourceNature::Dump, &[(99, 900), (60, 100), (40, 100)]), [None; 3]);
-        assert_eq!(alarms(SourceNature::Images, &[(40, 100)]), [Some(60)]);
+        assert_eq!(alarms(ComparisonKind::Dump, &[(99, 100), (10, 100), (10, 100)]), [None, Some(90), None]);
+        assert_eq!(alarms(ComparisonKind::Dump, &[(0, 100), (99, 100), (0, 100)]), [None; 3]);
+        assert_eq!(alarms(ComparisonKind::Dump, &[(99, 900), (60, 100), (40, 100)]), [None; 3]);
+        assert_eq!(alarms(ComparisonKind::Images, &[(40, 100)]), [Some(60)]);
         assert_eq!(
-            alarms(SourceNature::UnorderedDump, &[(99, 100), (0, 100), (0, 5), (0, 5)]),
+            alarms(ComparisonKind::UnorderedDump, &[(99, 100), (0, 100), (0, 5), (0, 5)]),
             [None, None, Some(95), None]
         );
-        let uptime_class_ends = [vec![(0, 100)], vec![(100, 100); 35], vec![(0, 100)]].concat();
-        assert_eq!(alarms(SourceNature::Dump, &uptime_class_ends).pop(), Some(Some(100)));
+        let recurrence_ends = [vec![(0, 100)], vec![(100, 100); 35], vec![(0, 100)]].concat();
+        assert_eq!(alarms(ComparisonKind::Dump, &recurrence_ends).pop(), Some(Some(100)));
     }
 
     /// A source with one table.
@@ -416,21 +416,21 @@ mod tests {
         let uncounted = table(None, "old");
         let bytes = |now: u64, kept: Option<u64>| Some(Turnover { before: 900, now, kept });
         for (nature, is_new, facts, bytes, wanted) in [
-            (SourceNature::Images, false, Some((&disk, &other_disk)), bytes(900, Some(299)), Some(EXCHANGED)),
-            (SourceNature::Images, false, Some((&disk, &other_disk)), bytes(900, Some(300)), None),
-            (SourceNature::Images, false, Some((&disk, &disk)), bytes(900, Some(0)), None),
-            (SourceNature::Images, false, None, bytes(900, Some(0)), None),
-            (SourceNature::Images, true, None, bytes(900, Some(299)), Some(UNRESTORED)),
-            (SourceNature::Images, true, None, bytes(449, None), Some(UNRESTORED)),
-            (SourceNature::Dump, true, None, bytes(449, Some(449)), Some(UNRESTORED)),
-            (SourceNature::Dump, true, None, bytes(450, Some(0)), None),
-            (SourceNature::Dump, false, None, bytes(0, Some(0)), None),
-            (SourceNature::Dump, true, Some((&counted, &counted)), bytes(0, Some(0)), None),
-            (SourceNature::Dump, true, Some((&uncounted, &counted)), bytes(0, Some(0)), Some(UNRESTORED)),
-            (SourceNature::Log, true, None, None, Some(UNPROVEN)),
-            (SourceNature::Log, true, Some((&counted, &counted)), None, None),
-            (SourceNature::Log, false, None, None, None),
-            (SourceNature::Files, true, None, None, None),
+            (ComparisonKind::Images, false, Some((&disk, &other_disk)), bytes(900, Some(299)), Some(EXCHANGED)),
+            (ComparisonKind::Images, false, Some((&disk, &other_disk)), bytes(900, Some(300)), None),
+            (ComparisonKind::Images, false, Some((&disk, &disk)), bytes(900, Some(0)), None),
+            (ComparisonKind::Images, false, None, bytes(900, Some(0)), None),
+            (ComparisonKind::Images, true, None, bytes(900, Some(299)), Some(UNRESTORED)),
+            (ComparisonKind::Images, true, None, bytes(449, None), Some(UNRESTORED)),
+            (ComparisonKind::Dump, true, None, bytes(449, Some(449)), Some(UNRESTORED)),
+            (ComparisonKind::Dump, true, None, bytes(450, Some(0)), None),
+            (ComparisonKind::Dump, false, None, bytes(0, Some(0)), None),
+            (ComparisonKind::Dump, true, Some((&counted, &counted)), bytes(0, Some(0)), None),
+            (ComparisonKind::Dump, true, Some((&uncounted, &counted)), bytes(0, Some(0)), Some(UNRESTORED)),
+            (ComparisonKind::Log, true, None, None, Some(UNPROVEN)),
+            (ComparisonKind::Log, true, Some((&counted, &counted)), None, None),
+            (ComparisonKind::Log, false, None, None, None),
+            (ComparisonKind::Files, true, None, None, None),
         ] {
             assert_eq!(loss_by_bytes(nature, is_new, facts, bytes), wanted, "{nature:?} {is_new} {facts:?} {bytes:?}");
         }

@@ -16,7 +16,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use crate::consent::allowed;
 use crate::kinds::database::load::LoadReport;
-use crate::kinds::database::private_copy::PrivateCopy;
+use crate::kinds::database::private_copy::TestInstance;
 use crate::kinds::shared::image::started::StartedImages;
 use crate::kinds::shared::image::stored::StoredImages;
 use crate::kinds::shared::scratch::Scratch;
@@ -40,7 +40,7 @@ pub enum DrillChooser {
 
 /// A running test instance.
 pub enum RunningCopy {
-    Server(Box<PrivateCopy>),
+    Server(Box<TestInstance>),
     Images(Box<StartedImages>),
 }
 
@@ -108,7 +108,7 @@ fn restored_machine(mut machine: RestoredMachine) -> WithWarnings<RestoredWorklo
     (RestoredWorkload::Machine(Box::new(machine)), warnings)
 }
 
-fn running_server(mut copy: PrivateCopy) -> WithWarnings<RunningCopy> {
+fn running_server(mut copy: TestInstance) -> WithWarnings<RunningCopy> {
     let warnings = take(&mut copy.warnings);
     (RunningCopy::Server(Box::new(copy)), warnings)
 }

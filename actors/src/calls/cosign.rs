@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Which {
+struct SignRequest {
     n: u64,
     payload_hash: Digest,
 }
@@ -42,7 +42,7 @@ impl RpcHandler for SignHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let which = question::<Which>(&body, "the signature request")?;
+            let which = question::<SignRequest>(&body, "the signature request")?;
             let state = node.cluster.view();
             if !keepers(&state).contains(&from) {
                 return Err(CallRefusal::new(
@@ -89,7 +89,9 @@ fn is_true(state: &State, head: &Head, voters: &BTreeSet<NodeId>) -> bool {
 
 /// Asks these nodes to sign the newest head, until each has answered, or a majority has and the others are slow.
 pub(crate) fn ask(node: &RunningNode, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
-    let Ok(body) = serde_json::to_vec(&Which { n: head.n, payload_hash: head.payload_hash }) else { return Vec::new() };
+    let Ok(body) = serde_json::to_vec(&SignRequest { n: head.n, payload_hash: head.payload_hash }) else {
+        return Vec::new();
+    };
     let mut left = nodes.to_vec();
     let mut signed = Vec::new();
     let begun = Instant::now();

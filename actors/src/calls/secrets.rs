@@ -26,7 +26,7 @@ const ASK_MS: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Which {
+struct SecretRequest {
     epoch: u32,
     check: Digest,
 }
@@ -38,7 +38,7 @@ impl RpcHandler for SecretHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let which = question::<Which>(&body, "the request for a secret")?;
+            let which = question::<SecretRequest>(&body, "the request for a secret")?;
             if !keepers(&node.cluster.view()).contains(&from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
@@ -61,7 +61,7 @@ pub(crate) fn step(node: &RunningNode) -> Result<(), ZoneError> {
 
 /// Gets a secret from the nodes that hold it.
 pub(crate) fn fetch(node: &RunningNode, epoch: u32, check: Digest) -> Result<ZoneSecret, ZoneError> {
-    let which = Which { epoch, check };
+    let which = SecretRequest { epoch, check };
     let parts = node.parts.as_ref().ok_or(ZoneError::Witness)?;
     let body = serde_json::to_vec(&which).map_err(|_| ZoneError::State { what: "the request for a secret" })?;
     let from = holders(&node.cluster.view(), node.id(), which.epoch);

@@ -18,7 +18,7 @@ use zoneward_base::message::Text;
 use zoneward_consensus::raft::{BootstrapPeer, BootstrapRequest, BootstrapResponse, Peer};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{BootstrapHandler, BoxFuture, CallError, CallRefusal, CallRetry, Endpoint};
-use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::home::{StateDirError, files, io_at};
 use zoneward_zone::util::log;
 
 use super::{Cluster, ClusterParts, LOOK_MS, nap, peers};
@@ -48,15 +48,15 @@ impl BootstrapHandler for BootstrapService {
     ) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let p = alive(&self.0)?;
-            let knock = question::<BootstrapRequest>(&body, "the bootstrap request")?;
+            let bootstrap_request = question::<BootstrapRequest>(&body, "the bootstrap request")?;
             let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
-            let knocking = BootstrapPeer { peer, member: visitor.member };
-            let answer = if let Some(member) = p.consensus.bootstrap_member(&knocking)
-                && let Some(answer) = p.answer_upgrade(member, &knock).await
+            let polling = BootstrapPeer { peer, member: visitor.member };
+            let answer = if let Some(member) = p.consensus.bootstrap_member(&polling)
+                && let Some(answer) = p.answer_upgrade(member, &bootstrap_request).await
             {
                 answer
             } else {
-                p.consensus.answer_bootstrap(knocking, knock, p.stamp()).await
+                p.consensus.answer_bootstrap(polling, bootstrap_request, p.stamp()).await
             };
             match (&answer, visitor.member) {
                 (BootstrapResponse::Welcome, None) => {
@@ -76,35 +76,35 @@ impl BootstrapHandler for BootstrapService {
 }
 
 /// Sends a bootstrap request. A response that this release cannot parse means that it should retry.
-pub(crate) async fn knock(
+pub(crate) async fn bootstrap_request(
     endpoint: &Endpoint,
     node: NodeId,
-    knock: &BootstrapRequest,
+    bootstrap_request: &BootstrapRequest,
 ) -> Result<BootstrapResponse, CallError> {
-    let answer = endpoint.knock(node, &serde_json::to_vec(knock).unwrap_or_default()).await?;
+    let answer = endpoint.bootstrap_request(node, &serde_json::to_vec(bootstrap_request).unwrap_or_default()).await?;
     Ok(serde_json::from_slice(&answer).unwrap_or(BootstrapResponse::Later))
 }
 
 /// Handles members that refuse this node, until it stops. One that does not know its key is sent the roster. One that
 /// has seen a later start proves that this store is an old copy.
 pub(super) async fn watch_refusals(parts: Weak<ClusterParts>) {
-    let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
+    let mut polls: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
     while let Some(p) = parts.upgrade() {
-        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < POLL_EVERY);
+        polls.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < POLL_EVERY);
         for id in p.consensus.known().into_keys().filter(|id| *id != p.me) {
             let Some(failure) = p.endpoint.hints(id).failure else { continue };
             if failure.start_refused() {
                 p.consensus.doubt_store();
             } else if failure.key_refused()
-                && !knocks.contains_key(&id)
+                && !polls.contains_key(&id)
                 && let Some(introduction) = p.consensus.introduction()
             {
                 let endpoint = p.endpoint.clone();
                 let task = tokio::spawn(async move {
-                    let answer = knock(&endpoint, id, &introduction).await;
+                    let answer = bootstrap_request(&endpoint, id, &introduction).await;
                     debug!(node = %id, ?answer, "knocked");
                 });
-                knocks.insert(id, (Instant::now(), task));
+                polls.insert(id, (Instant::now(), task));
             }
         }
         nap(p, Duration::from_millis(LOOK_MS)).await;
@@ -132,7 +132,8 @@ impl ClusterParts {
             for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
                 let endpoint = self.endpoint.clone();
                 asked.spawn(async move {
-                    timeout(POLL_EVERY, knock(&endpoint, id, &BootstrapRequest::Start { incarnation })).await
+                    timeout(POLL_EVERY, bootstrap_request(&endpoint, id, &BootstrapRequest::Start { incarnation }))
+                        .await
                 });
             }
             while let Some(answer) = asked.join_next().await {
@@ -148,7 +149,7 @@ impl ClusterParts {
         !self.consensus.has_forgotten()
     }
 
-    fn write_known(&self) -> Result<(), HomeError> {
+    fn write_known(&self) -> Result<(), StateDirError> {
         let mut written = self.known.lock();
         let view = self.consensus.view();
         let mut members = peers::with_keys(self.consensus.known(), &view);
@@ -203,7 +204,7 @@ impl Cluster {
 
     /// True if this node's store was rolled back. That is then noted in the state directory, and the node must stop:
     /// its next start refetches the state.
-    pub fn gives_up_store(&self) -> Result<bool, HomeError> {
+    pub fn gives_up_store(&self) -> Result<bool, StateDirError> {
         if !self.parts.consensus.has_forgotten() {
             return Ok(false);
         }

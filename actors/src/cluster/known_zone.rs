@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::raft::Peer;
-use zoneward_model::membership::roster::Anchor;
+use zoneward_model::membership::roster::TrustAnchor;
 use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::home::{HomeFile, files};
@@ -16,7 +16,7 @@ use crate::cluster::introduction::Introduction;
 /// The zone as this node last knew it. Nothing in it is secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownZone {
-    pub(super) anchor: Anchor,
+    pub(super) anchor: TrustAnchor,
     /// The members without this node.
     pub(crate) others: BTreeMap<NodeId, Peer>,
     names: BTreeMap<NodeId, String>,
@@ -28,7 +28,7 @@ impl KnownZone {
         if !state.nodes.contains_key(&me) {
             return None;
         }
-        let anchor = Anchor::of(state)?;
+        let anchor = TrustAnchor::of(state)?;
         members.remove(&me);
         Some(Self { anchor, others: members, names: state.nodes.values().map(|n| (n.id, n.name.clone())).collect() })
     }
@@ -46,7 +46,7 @@ impl KnownZone {
     pub fn read(home: &Path) -> Option<Self> {
         let introduced = || {
             let Introduction { zone, owner_sign_public, members, .. } = Introduction::read(home).ok()??;
-            let anchor = Anchor { zone, owner_sign_public, roster: None, cut_off: Default::default() };
+            let anchor = TrustAnchor { zone, owner_sign_public, roster: None, cut_off: Default::default() };
             Some(Self { anchor, others: members, names: BTreeMap::new() })
         };
         Self::file(home).load_if_readable().or_else(introduced).filter(|known| !known.others.is_empty())

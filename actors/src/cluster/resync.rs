@@ -26,11 +26,11 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, Endpoint, NodeIdentity};
 use zoneward_zone::errors::{ClusterError, ZoneError};
-use zoneward_zone::home::{HomeError, HomeFile, StateDir, count_start, files, io_at, next_incarnation};
+use zoneward_zone::home::{HomeFile, StateDir, StateDirError, count_start, files, io_at, next_incarnation};
 use zoneward_zone::keys::at_rest::identity;
 use zoneward_zone::util::log::chain;
 
-use crate::cluster::bootstrap_rpc::knock;
+use crate::cluster::bootstrap_rpc::bootstrap_request;
 use crate::cluster::known_zone::KnownZone;
 use crate::cluster::{probe, raft_settings};
 
@@ -91,12 +91,12 @@ pub fn waits(home: &Path) -> Option<ResyncWait> {
 }
 
 /// Notes that the state directory's store must not be used.
-pub(crate) fn begin(home: &Path) -> Result<(), HomeError> {
+pub(crate) fn begin(home: &Path) -> Result<(), StateDirError> {
     note(home).store(&ResyncWait::Begun)
 }
 
 /// Forgets the other nodes and all that they sent, because the state directory continues without them.
-pub fn forget_others(home: &Path) -> Result<(), HomeError> {
+pub fn forget_others(home: &Path) -> Result<(), StateDirError> {
     KnownZone::file(home).remove()?;
     HomeFile::<()>::of(&files::REFUSED_BY, home).remove()?;
     end(home)
@@ -108,12 +108,12 @@ pub(crate) fn put_back(home: &Path) -> Vec<u64> {
     HomeFile::of(&files::PUT_BACK, home).load_if_readable().unwrap_or_default()
 }
 
-fn note_put_back(home: &Path) -> Result<(), HomeError> {
+fn note_put_back(home: &Path) -> Result<(), StateDirError> {
     let times: Vec<u64> = put_back(home).pop().into_iter().chain([zoneward_zone::util::clock::now_ms()]).collect();
     HomeFile::of(&files::PUT_BACK, home).store(&times)
 }
 
-pub(crate) fn end(home: &Path) -> Result<(), HomeError> {
+pub(crate) fn end(home: &Path) -> Result<(), StateDirError> {
     HomeFile::<()>::of(&files::FORKED, home).remove()?;
     note(home).remove()?;
     fsx::sync_dir(home).map_err(io_at("finish", home))
@@ -243,7 +243,7 @@ impl Repairing<'_> {
         for id in nodes.into_keys() {
             let endpoint = endpoint.clone();
             let question = question.clone();
-            asked.spawn(async move { (id, knock(&endpoint, id, &question).await) });
+            asked.spawn(async move { (id, bootstrap_request(&endpoint, id, &question).await) });
         }
         Ok((endpoint, asked.join_all().await.into_iter().collect()))
     }
@@ -289,8 +289,9 @@ impl Repairing<'_> {
         let settings = raft_settings(home.snapshots(), home.dir().to_owned());
         let resync =
             ResyncState { me: self.identity.node(), anchor: &self.known.anchor, old: &self.old, settings: &settings };
-        let filled =
-            resync.fill(Store::create(&new)?, meta, async |read| knock(endpoint, from, &read).await.ok()).await;
+        let filled = resync
+            .fill(Store::create(&new)?, meta, async |read| bootstrap_request(endpoint, from, &read).await.ok())
+            .await;
         let starts = match filled {
             Ok(starts) => starts,
             Err(e) => {
@@ -327,7 +328,7 @@ fn judge<'a>(known: &KnownZone, answers: &'a Answers) -> Result<(NodeId, &'a Sna
     if let Some(offer) = offers.max_by_key(|(_, meta)| meta.last_log_id) {
         return Ok(offer);
     }
-    let older = named(|a| a.as_ref().is_err_and(CallError::lacks_door));
+    let older = named(|a| a.as_ref().is_err_and(CallError::lacks_bootstrap));
     if !older.is_empty() {
         return Err(ResyncWait::Older { devices: older });
     }

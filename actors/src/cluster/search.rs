@@ -16,7 +16,7 @@ use zoneward_base::message::Text;
 use zoneward_consensus::raft::{AddressPollPace, Peer};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::ADDRESSES_MAX;
-use zoneward_transport::{HintOrigin, Interfaces, Nearby, NearbyError};
+use zoneward_transport::{HintOrigin, Interfaces, MdnsDiscovery, NearbyError};
 use zoneward_zone::util::log;
 
 use super::{Cluster, ClusterParts};
@@ -28,7 +28,7 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 const ALL_TRIED: Duration = Duration::from_secs(30);
 
 /// Where this node is.
-pub(super) struct Position {
+pub(super) struct LocalAddresses {
     listen: SocketAddr,
     /// The configured address, or the only one on which the node listens.
     fixed: Option<String>,
@@ -47,7 +47,7 @@ struct Found {
     sure: bool,
 }
 
-impl Position {
+impl LocalAddresses {
     /// `given` is empty unless the user configured an address.
     pub fn new(listen: SocketAddr, given: String) -> Self {
         let fixed = if !given.is_empty() {
@@ -147,7 +147,7 @@ pub(super) struct Search {
     zone: ZoneId,
     discovery: bool,
     /// mDNS, with the addresses that it announces.
-    nearby: Option<(Nearby, Vec<IpAddr>)>,
+    nearby: Option<(MdnsDiscovery, Vec<IpAddr>)>,
     /// When a leader was last in contact, or the network was queried for lack of one.
     calm: Instant,
     /// The members at the last check.
@@ -261,7 +261,7 @@ impl Search {
             Some(_) => self.nearby = None,
             None if addresses.is_empty() => {}
             None => {
-                let nearby = Nearby::start(self.zone, p.me, &addresses, p.position.listen.port())?;
+                let nearby = MdnsDiscovery::start(self.zone, p.me, &addresses, p.position.listen.port())?;
                 self.nearby = Some((nearby, addresses));
                 if log::again("mDNS", ()).is_some() {
                     info!("this node announces itself on the local network (mDNS)");

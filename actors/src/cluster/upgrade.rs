@@ -20,7 +20,7 @@ use zoneward_consensus::raft::{
     BootstrapRequest, BootstrapResponse, LogId, ResyncState, UpgradeObstacle, UpgradeStatus,
 };
 use zoneward_consensus::store::{LogPosition, Store};
-use zoneward_model::membership::roster::Anchor;
+use zoneward_model::membership::roster::TrustAnchor;
 use zoneward_model::records::MemberState;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
@@ -28,7 +28,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, StateDir, files, io_at};
 use zoneward_zone::util::log::{self, chain};
 
-use super::bootstrap_rpc::knock;
+use super::bootstrap_rpc::bootstrap_request;
 use super::{Cluster, ClusterParts, raft_settings};
 
 /// The timeout for a request that needs no work.
@@ -120,7 +120,7 @@ impl ClusterParts {
         for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
             let endpoint = self.endpoint.clone();
             let question = question.clone();
-            asked.spawn(async move { (id, timeout(ANSWER_WAIT, knock(&endpoint, id, &question)).await) });
+            asked.spawn(async move { (id, timeout(ANSWER_WAIT, bootstrap_request(&endpoint, id, &question)).await) });
         }
         let mut statuses = BTreeMap::new();
         for (id, answer) in asked.join_all().await {
@@ -152,7 +152,9 @@ impl ClusterParts {
         let Some(candidate) = candidate(&statuses) else { return Ok(()) };
         if candidate != self.me {
             // Its log has the newest members, so it decides who is missing.
-            return match knock(&self.endpoint, candidate, &BootstrapRequest::Upgrade { without_absent }).await {
+            return match bootstrap_request(&self.endpoint, candidate, &BootstrapRequest::Upgrade { without_absent })
+                .await
+            {
                 Ok(BootstrapResponse::Upgrade(outcome)) => outcome,
                 _ => Err(UpgradeObstacle::Needed(vec![self.consensus.view().label(candidate)])),
             };
@@ -204,7 +206,9 @@ impl ClusterParts {
             }
         }
         let Some((_, from)) = ahead.into_iter().max() else { return Ok(false) };
-        let Ok(BootstrapResponse::Offer(meta)) = knock(&self.endpoint, from, &BootstrapRequest::Snapshot).await else {
+        let Ok(BootstrapResponse::Offer(meta)) =
+            bootstrap_request(&self.endpoint, from, &BootstrapRequest::Snapshot).await
+        else {
             return Ok(false);
         };
         let _one = self.upgrade.changing_store.lock().await;
@@ -213,7 +217,7 @@ impl ClusterParts {
         }
         let home = StateDir::guest(&self.home);
         let old = self.consensus.view();
-        let anchor = Anchor::of(&old).ok_or(ZoneError::Unfinished)?;
+        let anchor = TrustAnchor::of(&old).ok_or(ZoneError::Unfinished)?;
         let settings = raft_settings(home.snapshots(), self.home.clone());
         let new = home.unfinished_state();
         fsx::remove_file(&new).map_err(io_at("remove", &new))?;
@@ -221,7 +225,7 @@ impl ClusterParts {
         let endpoint = self.endpoint.clone();
         let read = move |piece: BootstrapRequest| {
             let endpoint = endpoint.clone();
-            async move { knock(&endpoint, from, &piece).await.ok() }
+            async move { bootstrap_request(&endpoint, from, &piece).await.ok() }
         };
         let filled = resync.catch_up(Store::create(&new)?, &meta, own, read).await;
         filled.map_err(|e| ZoneError::Sector(t!("{}: {}", old.label(from), chain(&e))))?;

@@ -40,7 +40,7 @@ pub(crate) struct NodeMemory {
     /// The last automatic drill was interrupted.
     pub is_drill_cut: AtomicBool,
     /// Refusals of targets that had no space.
-    pub refused: zoneward_backup::copies::target_capacity::Refused,
+    pub refused: zoneward_backup::copies::target_capacity::CapacityRefusals,
 }
 
 impl NodeMemory {

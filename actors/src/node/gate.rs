@@ -41,7 +41,7 @@ const REPORT_TIME: Duration = Duration::from_secs(5);
 
 /// The work that a node defers, for its report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldWork {
+pub struct DeferredWork {
     pub why: HoldReason,
     /// Backups and prunes that have begun.
     pub checkpoints: BTreeSet<CheckpointId>,
@@ -116,7 +116,7 @@ impl RunningNode {
 
     /// The chore that measures the machine's load.
     pub(crate) fn look_around(&self) {
-        let has_work = |held: HeldWork| !held.checkpoints.is_empty() || !held.targets.is_empty();
+        let has_work = |held: DeferredWork| !held.checkpoints.is_empty() || !held.targets.is_empty();
         let is_metered = self.hold(WorkCost::TRANSFER) == Some(HoldReason::Metered);
         let waits = is_metered && self.held_work().is_some_and(has_work);
         self.gate_facts.look(if waits { LINE_AGE_WAITING } else { LINE_AGE_IDLE });
@@ -159,7 +159,7 @@ impl RunningNode {
     }
 
     /// The planned work that the gate defers here. `None` if nothing restricts this node.
-    pub(crate) fn held_work(&self) -> Option<HeldWork> {
+    pub(crate) fn held_work(&self) -> Option<DeferredWork> {
         // A witness has no work.
         self.parts.as_ref()?;
         let state = self.cluster.view();
@@ -178,7 +178,7 @@ impl RunningNode {
             };
             why.get_or_insert(hold);
         }
-        Some(HeldWork { why: why?, checkpoints, targets })
+        Some(DeferredWork { why: why?, checkpoints, targets })
     }
 
     /// Runs work while a second thread sets `stop` as soon as it `must_stop`.

@@ -361,8 +361,8 @@ pub enum JoinFailed {
     Threads(#[source] std::io::Error),
 }
 
-impl From<zoneward_zone::home::HomeError> for JoinFailed {
-    fn from(e: zoneward_zone::home::HomeError) -> Self {
+impl From<zoneward_zone::home::StateDirError> for JoinFailed {
+    fn from(e: zoneward_zone::home::StateDirError) -> Self {
         Self::Zone(e.into())
     }
 }

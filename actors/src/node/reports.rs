@@ -35,7 +35,7 @@ use zoneward_zone::util::clock::now_ms;
 
 use crate::node::RunningNode;
 use crate::node::forks::ForkSigns;
-use crate::node::gate::HeldWork;
+use crate::node::gate::DeferredWork;
 use crate::node::machine_load::MachineLoad;
 use crate::node::no_space::NoSpaceReport;
 use crate::node::reachability::TargetRetries;
@@ -93,7 +93,7 @@ pub struct NodeReport {
     pub machine_load: MachineLoad,
     /// The work that it defers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub held: Option<HeldWork>,
+    pub held: Option<DeferredWork>,
     /// Whether it stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habit: Option<UptimeClass>,

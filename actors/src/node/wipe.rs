@@ -21,7 +21,7 @@ use zoneward_sources::kinds::shared::scratch::Scratch;
 use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice};
 use zoneward_zone::Zone;
 use zoneward_zone::home::files::{self, WipeStep, wiped};
-use zoneward_zone::home::{HomeError, StateDir, io_at};
+use zoneward_zone::home::{StateDir, StateDirError, io_at};
 use zoneward_zone::util::log::dropped;
 
 use super::LET_GO;
@@ -32,14 +32,14 @@ const PIECE: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Writes the marker. From here on, the folder is never a node's state directory again.
-pub fn begin(home: &StateDir) -> Result<(), HomeError> {
+pub fn begin(home: &StateDir) -> Result<(), StateDirError> {
     files::WIPE_MARK.write(home.dir(), b"this home is being wiped: zoneward up finishes it\n")?;
     fsx::point("wipe-begun");
     Ok(())
 }
 
 /// Deletes all that the daemon of this state directory can do without.
-pub fn secrets(dir: &Path) -> Result<(), HomeError> {
+pub fn secrets(dir: &Path) -> Result<(), StateDirError> {
     // The zone no longer opens in a wipe that was interrupted.
     let zone = Zone::read_only_without_targets(dir).ok();
     let workloads =
@@ -58,7 +58,7 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
 }
 
 /// Deletes the rest, once nothing uses the directory; returns the foreign files that are left.
-pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
+pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, StateDirError> {
     let lock = lock_when_free(dir)?;
     secrets(dir)?;
     fsx::point("wipe-rest");
@@ -73,18 +73,18 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
 }
 
 /// Some threads of a daemon hold its state directory for a moment after it has stopped.
-fn lock_when_free(dir: &Path) -> Result<StateDir, HomeError> {
+fn lock_when_free(dir: &Path) -> Result<StateDir, StateDirError> {
     let begun = Instant::now();
     loop {
         match StateDir::lock_for_wiping(dir) {
-            Err(HomeError::Busy { .. }) if begun.elapsed() < LET_GO => std::thread::sleep(PAUSE),
+            Err(StateDirError::Busy { .. }) if begun.elapsed() < LET_GO => std::thread::sleep(PAUSE),
             taken => return taken,
         }
     }
 }
 
 /// Erases all names, also after a failure. Returns the first failure.
-fn erase_all(dir: &Path, names: &[&str]) -> Result<(), HomeError> {
+fn erase_all(dir: &Path, names: &[&str]) -> Result<(), StateDirError> {
     let device = fs::metadata(dir).map_err(io_at("look at", dir))?.dev();
     let mut failed = None;
     for name in names {
@@ -190,8 +190,11 @@ mod tests {
             begin(&StateDir::guest(dir.path())).unwrap();
             erase_all(dir.path(), &all[..cut]).unwrap();
             assert!(zoneward_zone::home::is_being_wiped(dir.path()));
-            assert!(matches!(StateDir::open(dir.path()), Err(HomeError::Wiping(_) | HomeError::NoZone(_))), "{cut}");
-            assert!(matches!(StateDir::create(dir.path()), Err(HomeError::Wiping(_))), "{cut}");
+            assert!(
+                matches!(StateDir::open(dir.path()), Err(StateDirError::Wiping(_) | StateDirError::NoZone(_))),
+                "{cut}"
+            );
+            assert!(matches!(StateDir::create(dir.path()), Err(StateDirError::Wiping(_))), "{cut}");
             assert_eq!(finish(dir.path()).unwrap(), [dir.path().join("mine")], "{cut}");
             assert!(!zoneward_zone::home::is_being_wiped(dir.path()));
             assert_eq!(fs::read(dir.path().join("mine/letter")).unwrap(), b"stays");

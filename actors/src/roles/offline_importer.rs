@@ -129,7 +129,7 @@ impl Seen {
 enum Due {
     Schedules,
     Search(Vec<TargetId>),
-    Journals(journals::SearchOccasion),
+    Journals(journals::SearchTrigger),
 }
 
 fn due(node: &RunningNode) -> Option<Due> {

@@ -20,7 +20,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 
 pub use self::loss::{DeviceLoss, LostFolder, LostItem};
 pub use self::settings::{DeviceConsent, DeviceSettings, PrivateSettings, SettingsEnvelope};
-use crate::home::{HomeError, HomeFile, files, io_at};
+use crate::home::{HomeFile, StateDirError, files, io_at};
 use crate::util::log::dropped;
 
 /// Beyond this many, the records of the nodes that were lost first are dropped.
@@ -47,7 +47,7 @@ impl DeviceRecords {
     }
 
     /// Changes the state directory's records, and writes them if they differ then.
-    pub fn edit<T>(home: &Path, change: impl FnOnce(&mut Self) -> T) -> Result<T, HomeError> {
+    pub fn edit<T>(home: &Path, change: impl FnOnce(&mut Self) -> T) -> Result<T, StateDirError> {
         // Commands and the daemon may do this at once. The file itself is replaced, so the lock is on its folder.
         let folder = home.join(files::SECRETS.name());
         let lock = File::open(&folder).map_err(io_at("open", &folder))?;

@@ -25,14 +25,14 @@ use zoneward_targets::remote::ConnectFailure;
 use zoneward_transport::identity::IdentityError;
 use zoneward_transport::{BindError, MembersError};
 
-use crate::home::HomeError;
+use crate::home::StateDirError;
 use crate::mounts::probe::ProbeError;
 
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ZoneError {
     #[error(transparent)]
-    Home(#[from] HomeError),
+    Home(#[from] StateDirError),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(

@@ -25,7 +25,7 @@ pub use self::json_file::{HomeFile, LoadError};
 
 #[messages]
 #[derive(Debug, thiserror::Error)]
-pub enum HomeError {
+pub enum StateDirError {
     #[error("there is no zone in {0}")]
     NoZone(PathBuf),
     #[error("a zone already exists in {0}")]
@@ -43,10 +43,10 @@ pub enum HomeError {
 }
 
 /// For callers whose own error names the file.
-impl From<HomeError> for io::Error {
-    fn from(e: HomeError) -> Self {
+impl From<StateDirError> for io::Error {
+    fn from(e: StateDirError) -> Self {
         match e {
-            HomeError::Io { source, .. } => source,
+            StateDirError::Io { source, .. } => source,
             e => Self::other(e),
         }
     }
@@ -58,9 +58,9 @@ fn process(pid: &str) -> Text {
 }
 
 /// Adds the operation and the path to an I/O error.
-pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HomeError {
+pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StateDirError {
     let path = path.to_owned();
-    move |source| HomeError::Io { what, path, source }
+    move |source| StateDirError::Io { what, path, source }
 }
 
 /// An opened state directory. Unless this is a guest, it holds the directory's lock for as long as it lives.
@@ -101,10 +101,10 @@ pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
 }
 
 impl StateDir {
-    pub fn open(dir: &Path) -> Result<Self, HomeError> {
+    pub fn open(dir: &Path) -> Result<Self, StateDirError> {
         let state = files::STATE.path(dir);
         if fsx::size(&state).map_err(io_at("look at", &state))?.is_none() {
-            return Err(HomeError::NoZone(dir.to_owned()));
+            return Err(StateDirError::NoZone(dir.to_owned()));
         }
         fsx::file_owner::follow(dir, files::STATE.name());
         Self::lock(dir)
@@ -143,7 +143,7 @@ impl StateDir {
 
     /// Creates a state directory for a new zone. If it is dropped before the state has its final name, it leaves
     /// nothing behind.
-    pub fn create(dir: &Path) -> Result<Self, HomeError> {
+    pub fn create(dir: &Path) -> Result<Self, StateDirError> {
         let folders = missing(dir);
         let is_lock_new = !files::HOME_LOCK.path(dir).exists();
         fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
@@ -157,10 +157,10 @@ impl StateDir {
         let mut home = Self::lock(dir).inspect_err(|_| remove_empty(&folders))?;
         home.fresh = Some(FreshHome::new(dir, folders, is_lock_new));
         if !home.keeps_modes() {
-            return Err(HomeError::NoModes(dir.to_owned()));
+            return Err(StateDirError::NoModes(dir.to_owned()));
         }
         if fsx::size(&home.state()).map_err(io_at("look at", dir))?.is_some() {
-            return Err(HomeError::Exists(dir.to_owned()));
+            return Err(StateDirError::Exists(dir.to_owned()));
         }
         // These notes are of an earlier state, or of a recovery that was interrupted before it had one.
         for note in [files::RECOVERY.path(dir), files::REFETCHING.path(dir)] {
@@ -195,24 +195,27 @@ impl StateDir {
         }
     }
 
-    fn lock(dir: &Path) -> Result<Self, HomeError> {
+    fn lock(dir: &Path) -> Result<Self, StateDirError> {
         if is_being_wiped(dir) {
-            return Err(HomeError::Wiping(dir.to_owned()));
+            return Err(StateDirError::Wiping(dir.to_owned()));
         }
         Self::lock_for_wiping(dir)
     }
 
-    pub fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
+    pub fn lock_for_wiping(dir: &Path) -> Result<Self, StateDirError> {
         let file = Self::take(dir, &files::HOME_LOCK.path(dir))?;
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
     }
 
-    fn take(dir: &Path, path: &Path) -> Result<LockedFile, HomeError> {
+    fn take(dir: &Path, path: &Path) -> Result<LockedFile, StateDirError> {
         use std::os::unix::fs::FileExt;
         let file = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
         let Some(file) = LockedFile::take(file).map_err(io_at("lock", path))? else {
             let pid = fsx::read_limited(path, 16).unwrap_or_default();
-            return Err(HomeError::Busy { home: dir.to_owned(), pid: String::from_utf8_lossy(&pid).trim().to_owned() });
+            return Err(StateDirError::Busy {
+                home: dir.to_owned(),
+                pid: String::from_utf8_lossy(&pid).trim().to_owned(),
+            });
         };
         // The id is for the message above only, so writing it may fail.
         let named = file.set_len(0).and_then(|()| file.write_all_at(std::process::id().to_string().as_bytes(), 0));
@@ -222,22 +225,22 @@ impl StateDir {
 
     /// Taken to change the owner's keys. The state directory's lock is not enough, because a daemon may have several
     /// guests.
-    pub fn lock_keys(&self) -> Result<LockedFile, HomeError> {
+    pub fn lock_keys(&self) -> Result<LockedFile, StateDirError> {
         Self::take(&self.dir, &files::KEYS_LOCK.path(&self.dir))
     }
 
     /// Taken to work on a rollback, for the same reason.
-    pub fn lock_rollback(&self) -> Result<LockedFile, HomeError> {
+    pub fn lock_rollback(&self) -> Result<LockedFile, StateDirError> {
         Self::take(&self.dir, &files::ROLLBACK_LOCK.path(&self.dir))
     }
 
     /// Taken to work on the offline backups. [`Self::makes_offline_backup`] holds it for a moment, so this waits a
     /// little.
-    pub fn lock_offline_state(&self) -> Result<LockedFile, HomeError> {
+    pub fn lock_offline_state(&self) -> Result<LockedFile, StateDirError> {
         let take = || Self::take(&self.dir, &files::OFFLINE_LOCK.path(&self.dir));
         for _ in 0..20 {
             match take() {
-                Err(HomeError::Busy { .. }) => std::thread::sleep(std::time::Duration::from_millis(100)),
+                Err(StateDirError::Busy { .. }) => std::thread::sleep(std::time::Duration::from_millis(100)),
                 taken => return taken,
             }
         }
@@ -314,7 +317,7 @@ impl StateDir {
 /// The number of a node's next start in this state directory. Peers refuse a node that shows a lower one than they
 /// remember: it runs on an old copy of its disk. A start counts only once it has met its zone ([`count_start`]), so
 /// that a copy does not overtake its original by restarting alone.
-pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
+pub fn next_incarnation(dir: &Path) -> Result<u64, StateDirError> {
     let last = last_incarnation(dir).map_err(io_at("read", &files::INCARNATION.path(dir)))?;
     Ok(last.saturating_add(1))
 }
@@ -329,7 +332,7 @@ fn last_incarnation(dir: &Path) -> io::Result<u64> {
 }
 
 /// Makes all later starts higher than this one, durably.
-pub fn count_start(dir: &Path, incarnation: u64) -> Result<(), HomeError> {
+pub fn count_start(dir: &Path, incarnation: u64) -> Result<(), StateDirError> {
     let last = incarnation.max(next_incarnation(dir)? - 1);
     files::INCARNATION.write(dir, format!("{last}\n").as_bytes())
 }
@@ -350,6 +353,6 @@ mod tests {
         assert_eq!([1, 2, 7, 3].map(after), [2, 3, 8, 8]);
         std::fs::write(files::INCARNATION.path(dir.path()), "x").unwrap();
         // A number that is made up could be lower than one that was shown.
-        assert!(matches!(next_incarnation(dir.path()), Err(HomeError::Io { .. })));
+        assert!(matches!(next_incarnation(dir.path()), Err(StateDirError::Io { .. })));
     }
 }

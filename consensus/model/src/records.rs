@@ -32,7 +32,7 @@ use crate::health::quotas::TargetTerms;
 use crate::membership::fork_merge::ForkMerge;
 use crate::membership::mandate::Mandate;
 use crate::membership::roster::Roster;
-use crate::planning::offline_backup::Departure;
+use crate::planning::offline_backup::ForkPoint;
 use crate::planning::work::Work;
 use crate::records::heads::{FirstVoterVoucher, Handover};
 pub use crate::records::indexes::{DerivedIndexes, SectorPlacement};
@@ -170,7 +170,7 @@ pub struct ZoneRecord {
     pub overtaken: BTreeSet<CheckpointId>,
     /// Set in the private state of a node that backs up without its zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub departure: Option<Departure>,
+    pub departure: Option<ForkPoint>,
     /// The owner's last signed decision that ended a fork.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reunion: Option<ForkMerge>,

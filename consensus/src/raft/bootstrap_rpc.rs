@@ -25,20 +25,34 @@ pub struct BootstrapPeer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum BootstrapRequest {
     /// Asks for admission, with a roster that has the caller. `generation` is that of the caller's zone.
-    Meet { roster: Roster, generation: u32 },
+    Meet {
+        roster: Roster,
+        generation: u32,
+    },
     /// Asks for a state that covers all that the caller may have lost. Its state directory has counted `starts` starts.
-    Refetch { starts: u64 },
+    Refetch {
+        starts: u64,
+    },
     /// Asks whether the zone has already seen this incarnation of the caller.
-    Start { incarnation: u64 },
+    Start {
+        incarnation: u64,
+    },
     /// Reports that the caller is a duplicate of its node, and still runs.
     Double,
     /// Asks for a piece of the snapshot that was offered.
-    Read { snapshot: String, offset: u64 },
+    Read {
+        snapshot: String,
+        offset: u64,
+    },
     UpgradeStatus,
     /// Asks the node with the newest log to carry out `zone upgrade`.
-    Upgrade { without_absent: bool },
+    Upgrade {
+        without_absent: bool,
+    },
     /// Asks for a promise to wait for the caller's store, whose log ends with `last`.
-    Promise { last: Option<LogId> },
+    Promise {
+        last: Option<LogId>,
+    },
     /// Asks for a snapshot of all that the node has applied. The caller has lost no state.
     Snapshot,
 }
@@ -101,11 +115,11 @@ impl Consensus {
     pub async fn answer_bootstrap(
         &self,
         visitor: BootstrapPeer,
-        knock: BootstrapRequest,
+        bootstrap_request: BootstrapRequest,
         time_ms: u64,
     ) -> BootstrapResponse {
         let member = self.bootstrap_member(&visitor);
-        match (knock, member) {
+        match (bootstrap_request, member) {
             (BootstrapRequest::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
             (_, None) => BootstrapResponse::Stranger,
             (BootstrapRequest::Double, Some(_)) => BootstrapResponse::Doubled,

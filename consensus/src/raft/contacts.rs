@@ -23,7 +23,7 @@ use zoneward_model::limits::{
 use zoneward_model::planted::{Bug, planted};
 
 use super::fork_detection::Histories;
-use super::idle_heartbeat::{HeartbeatPace, IdleScene};
+use super::idle_heartbeat::{HeartbeatPace, IdleSnapshot};
 use super::network::{PeerNetwork, ask};
 use super::node::leads_without_a_vote;
 use super::storage::RaftStorage;
@@ -327,13 +327,13 @@ impl ElectionWatchdog {
     }
 
     /// `None` unless this node leads, no work runs, and all responding nodes can idle.
-    fn scene(&self) -> Option<IdleScene> {
+    fn scene(&self) -> Option<IdleSnapshot> {
         let last_log =
             Some(&*self.raft.metrics().borrow()).filter(|m| m.current_leader == Some(self.me))?.last_log_index;
         let is_idle = self.storage.view().leases.is_empty();
         let seen = self.contacts.seen.lock();
         let answering = seen.answers.iter().filter(|(_, at)| at.elapsed() < self.contacts.lease).map(|(id, _)| *id);
-        is_idle.then(|| IdleScene { last_log, answering: answering.collect(), calls: seen.calls })
+        is_idle.then(|| IdleSnapshot { last_log, answering: answering.collect(), calls: seen.calls })
     }
 
     /// Asks a voter that reaches the leader to take over, if this has lasted for a while.

@@ -35,13 +35,13 @@ const AGAIN: Duration = Duration::from_secs(2);
 
 /// One entry of a log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Mark {
+pub struct EntryDigest {
     id: LogId,
     /// `None` if a snapshot has left only the id.
     hash: Option<Digest>,
 }
 
-impl Mark {
+impl EntryDigest {
     fn of(entry: &LogEntry) -> Self {
         let hash = match &entry.payload {
             EntryPayload::Normal(e) => sha256(&[&e.time_ms.to_le_bytes(), &e.node.0, e.body.get().as_bytes()]),
@@ -70,9 +70,9 @@ impl Mark {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct HistoryMarks {
     /// The last entries that it has applied.
-    applied: Vec<Mark>,
+    applied: Vec<EntryDigest>,
     /// The entries of its log that follow those.
-    logged: Vec<Mark>,
+    logged: Vec<EntryDigest>,
     /// Its vote after those were read.
     vote: Option<Vote>,
     /// An earlier comparison found a fork.
@@ -152,13 +152,13 @@ impl Histories {
 }
 
 /// The marks of the entries from one number to another, as far as the log has them. `None` if that cannot be read.
-async fn marks_of(storage: &RaftStorage, from: u64, to: u64) -> Option<BTreeMap<u64, Mark>> {
+async fn marks_of(storage: &RaftStorage, from: u64, to: u64) -> Option<BTreeMap<u64, EntryDigest>> {
     let mut marks = BTreeMap::new();
     let to = to.min(from.saturating_add(LOOK_BACK + LOOK_AHEAD));
     // In batches, because commands may be long.
     for first in (from..=to).step_by(LOOK_BACK as usize) {
         let entries = storage.entries(first, to.min(first.saturating_add(LOOK_BACK - 1))).await?;
-        marks.extend(entries.iter().map(|entry| (entry.log_id.index, Mark::of(entry))));
+        marks.extend(entries.iter().map(|entry| (entry.log_id.index, EntryDigest::of(entry))));
     }
     Some(marks)
 }
@@ -233,7 +233,7 @@ async fn judge(storage: &RaftStorage, vote: Vote, marks: &HistoryMarks) -> Optio
     let first = marks.applied.first().or(marks.logged.first()).map_or(last, |mark| mark.id.index);
     let theirs = marks.logged.last().or(marks.applied.last()).map_or(0, |mark| mark.id.index);
     let own = marks_of(storage, first, theirs.min(last)).await?;
-    let own = |mark: &Mark| own.get(&mark.id.index);
+    let own = |mark: &EntryDigest| own.get(&mark.id.index);
     let is_forked = match marks.applied.last() {
         Some(mark) if mark.id.index > last => true,
         // Where the log no longer has the entries, the earlier verdict stands.
@@ -280,9 +280,15 @@ impl Consensus {
             (None, _) => Vec::new(),
             (_, true) => applied.into_values().collect(),
             // A snapshot leaves no entry, only its id.
-            (_, false) => {
-                self.0.raft.metrics().borrow().last_applied.iter().map(|id| Mark { id: *id, hash: None }).collect()
-            }
+            (_, false) => self
+                .0
+                .raft
+                .metrics()
+                .borrow()
+                .last_applied
+                .iter()
+                .map(|id| EntryDigest { id: *id, hash: None })
+                .collect(),
         };
         let vote = storage.writes().now().vote;
         let mut known = histories.known();

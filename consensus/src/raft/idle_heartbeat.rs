@@ -9,7 +9,7 @@ use zoneward_model::limits::{REST_AFTER_MS, REST_BEAT_MS};
 
 /// The things that stay the same while nothing happens.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct IdleScene {
+pub(super) struct IdleSnapshot {
     pub last_log: Option<u64>,
     pub answering: BTreeSet<NodeId>,
     /// How often a leader was needed.
@@ -19,13 +19,13 @@ pub(super) struct IdleScene {
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatPace {
     /// The scene, and since when it is unchanged.
-    still: Option<(IdleScene, Instant)>,
+    still: Option<(IdleSnapshot, Instant)>,
     beaten: Option<Instant>,
 }
 
 impl HeartbeatPace {
     /// True if the leader may idle. `scene` is `None` while it cannot.
-    pub fn look(&mut self, scene: Option<IdleScene>) -> bool {
+    pub fn look(&mut self, scene: Option<IdleSnapshot>) -> bool {
         let since = self.still.take().filter(|(before, _)| Some(before) == scene.as_ref()).map(|(_, since)| since);
         self.still = scene.map(|scene| (scene, since.unwrap_or_else(Instant::now)));
         let rests = since.is_some_and(|since| since.elapsed() >= Duration::from_millis(REST_AFTER_MS));

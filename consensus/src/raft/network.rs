@@ -108,21 +108,21 @@ pub(crate) struct Link {
     links: RaftLinks,
     to: NodeId,
     peer: Peer,
-    under_way: Option<UnderWay>,
+    under_way: Option<InFlightAppend>,
 }
 
 /// Entries in flight to a node.
 ///
 /// openraft cancels a call after one heartbeat, and then repeats it. Over a slow or high-latency connection that would
 /// never end, and the node would get no heartbeats meanwhile.
-struct UnderWay {
+struct InFlightAppend {
     vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
     answer: JoinHandle<Result<AppendEntriesResponse<NodeId>, SendError>>,
 }
 
-impl UnderWay {
+impl InFlightAppend {
     fn begin(links: &RaftLinks, to: NodeId, peer: &Peer, rpc: AppendEntriesRequest<RaftTypes>) -> Self {
         let vote = rpc.vote;
         let prev = rpc.prev_log_id;
@@ -142,7 +142,7 @@ impl UnderWay {
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightAppend {
     fn drop(&mut self) {
         self.answer.abort();
     }
@@ -203,7 +203,7 @@ impl Link {
         let alive = alive(self.links.clone(), self.to, self.peer.clone(), &rpc);
         let again = self.under_way.as_ref().is_some_and(|u| u.is_of(&rpc));
         if !again {
-            self.under_way = Some(UnderWay::begin(&self.links, self.to, &self.peer, rpc));
+            self.under_way = Some(InFlightAppend::begin(&self.links, self.to, &self.peer, rpc));
         }
         let Some(way) = self.under_way.as_mut() else { return Err(self.odd()) };
         let sent = way.last;

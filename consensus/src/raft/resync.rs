@@ -13,7 +13,7 @@ use zoneward_base::ids::NodeId;
 use zoneward_base::message::messages;
 use zoneward_model::commands::{Command, CommandEntry};
 use zoneward_model::limits::{CHUNK_LEN_MAX, CHUNK_WAIT_MS, OTHER_START_MS, SNAPSHOT_LEN_MAX, STARTS_SKIPPED};
-use zoneward_model::membership::roster::{Anchor, Forgery};
+use zoneward_model::membership::roster::{Forgery, TrustAnchor};
 use zoneward_model::planted::{Bug, planted};
 use zoneward_model::records::{MemberState, State};
 
@@ -127,7 +127,7 @@ impl From<StoreError> for ResyncError {
 #[derive(Debug)]
 pub struct ResyncState<'a> {
     pub me: NodeId,
-    pub anchor: &'a Anchor,
+    pub anchor: &'a TrustAnchor,
     /// The state of the old store. It is empty if that does not open.
     pub old: &'a State,
     pub settings: &'a RaftSettings,
@@ -140,13 +140,13 @@ impl ResyncState<'_> {
         &self,
         store: Store,
         meta: &SnapshotMeta,
-        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
+        bootstrap_request: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         // A node never leads by another one's word.
         let last = meta.last_log_id.filter(|id| id.leader_id.node_id != self.me).ok_or(ResyncError::Cut)?;
         // No earlier leader can commit any more, and this node must not help one.
         let vote = Vote::new_committed(last.leader_id.term, last.leader_id.node_id);
-        self.install(store, meta, vote, knock).await
+        self.install(store, meta, vote, bootstrap_request).await
     }
 
     /// Like [`Self::fill`], for a node that waits for an upgrade at `own`. It keeps its vote, and a snapshot that is at
@@ -156,11 +156,11 @@ impl ResyncState<'_> {
         store: Store,
         meta: &SnapshotMeta,
         own: LogPosition,
-        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
+        bootstrap_request: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         let last = meta.last_log_id.filter(|id| Some(*id) >= own.last).ok_or(ResyncError::Forged(Forgery::Behind))?;
         let voted_for = own.vote.map_or(last.leader_id, |vote| last.leader_id.max(*vote.leader_id()));
-        self.install(store, meta, Vote::new(voted_for.term, voted_for.node_id), knock).await
+        self.install(store, meta, Vote::new(voted_for.term, voted_for.node_id), bootstrap_request).await
     }
 
     async fn install(
@@ -168,14 +168,14 @@ impl ResyncState<'_> {
         mut store: Store,
         meta: &SnapshotMeta,
         vote: Vote,
-        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
+        bootstrap_request: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         let last = meta.last_log_id.ok_or(ResyncError::Cut)?;
         if last.index < self.old.revision {
             return Err(ResyncError::Forged(Forgery::Behind));
         }
         let snapshots = Snapshots::open(&self.settings.snapshots, None)?;
-        let file = self.download(snapshots.incoming(0)?, meta, knock).await?;
+        let file = self.download(snapshots.incoming(0)?, meta, bootstrap_request).await?;
         let ledger = &mut store.ledger;
         ledger.claim(self.me)?;
         ledger.save_vote(vote)?;
@@ -190,13 +190,13 @@ impl ResyncState<'_> {
         &self,
         mut file: File,
         meta: &SnapshotMeta,
-        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
+        bootstrap_request: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<File, ResyncError> {
         let failed = |source| StoreError::Snapshot { what: "written", path: self.settings.snapshots.clone(), source };
         let mut offset = 0;
         while offset <= SNAPSHOT_LEN_MAX {
             let read = BootstrapRequest::Read { snapshot: meta.snapshot_id.clone(), offset };
-            let Some(BootstrapResponse::Piece(piece)) = knock(read).await else { break };
+            let Some(BootstrapResponse::Piece(piece)) = bootstrap_request(read).await else { break };
             file.write_all(&piece.0).map_err(failed)?;
             // Only the last chunk is short, so their number is bounded too.
             if (piece.0.len() as u64) < CHUNK_LEN_MAX {

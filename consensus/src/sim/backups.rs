@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zoneward_base::ids::{CheckpointId, SourceId};
 use zoneward_model::commands::Command;
-use zoneward_model::planning::backup_queue::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
+use zoneward_model::planning::backup_queue::{self, FollowUpCheckpoint, NodeReadiness, OFF_MS};
 use zoneward_model::planning::leader::LeaderFacts;
 use zoneward_model::planning::parallel;
 use zoneward_model::records::CheckpointKind;
@@ -17,7 +17,7 @@ pub async fn ask(voice: Reporter, sources: Vec<SourceId>, kind: CheckpointKind) 
         let _ = voice.insist(&separate).await;
     }
     let there: Vec<_> = voice.state().nodes.keys().copied().filter(|id| voice.net.answers(voice.me(), *id)).collect();
-    let seen = |id| if id == voice.me() || there.contains(&id) { DeviceFitness::Able } else { DeviceFitness::Off };
+    let seen = |id| if id == voice.me() || there.contains(&id) { NodeReadiness::Able } else { NodeReadiness::Off };
     let openings = parallel::openings(&voice.state(), &sources, voice.me(), &seen);
     for opening in openings {
         let checkpoint = CheckpointId(voice.fresh());
@@ -34,7 +34,7 @@ pub fn due(voice: &Reporter, facts: &LeaderFacts) -> Vec<Command> {
     let state = voice.state();
     let seen = |ms| {
         move |id| {
-            if facts.silent_for(id) > Duration::from_millis(ms) { DeviceFitness::Off } else { DeviceFitness::Able }
+            if facts.silent_for(id) > Duration::from_millis(ms) { NodeReadiness::Off } else { NodeReadiness::Able }
         }
     };
     let let_go = |c| backup_queue::let_go(&state, c, &seen(backup_queue::timeout_ms(&state, c)));

@@ -122,8 +122,10 @@ impl Zone {
         }
         *self.report.faults.entry("all known devices replaced").or_default() += 1;
         let (laptop, nas) = (self.start(LAPTOP).await, self.nas());
-        let meets = async |number, knock| {
-            let answer = laptop.answer_bootstrap(BootstrapPeer { peer: peer(number), member: None }, knock, 5000).await;
+        let meets = async |number, bootstrap_request| {
+            let answer = laptop
+                .answer_bootstrap(BootstrapPeer { peer: peer(number), member: None }, bootstrap_request, 5000)
+                .await;
             matches!(answer, BootstrapResponse::Welcome)
         };
         let shown = nas.introduction().unwrap();
@@ -140,8 +142,8 @@ impl Zone {
             }
             sleep(Duration::from_millis(200)).await;
         }
-        for (number, knock) in &self.removed {
-            if meets(*number, knock.clone()).await || laptop.known().contains_key(&id(*number)) {
+        for (number, bootstrap_request) in &self.removed {
+            if meets(*number, bootstrap_request.clone()).await || laptop.known().contains_key(&id(*number)) {
                 return Err(format!("device {number} came in, and the laptop knows of its removal"));
             }
         }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use zoneward_base::ids::NodeId;
-use zoneward_model::membership::roster::Anchor;
+use zoneward_model::membership::roster::TrustAnchor;
 use zoneward_model::records::State;
 
 use super::eyes;
@@ -23,8 +23,12 @@ use crate::store::faulty_disk::Trial;
 const ROUNDS: u32 = 30;
 
 /// Knocks in a member's name.
-pub(crate) async fn knock(at: &Consensus, member: NodeId, knock: BootstrapRequest) -> BootstrapResponse {
-    at.answer_bootstrap(BootstrapPeer { peer: Peer::default(), member: Some(member) }, knock, 1000).await
+pub(crate) async fn bootstrap_request(
+    at: &Consensus,
+    member: NodeId,
+    bootstrap_request: BootstrapRequest,
+) -> BootstrapResponse {
+    at.answer_bootstrap(BootstrapPeer { peer: Peer::default(), member: Some(member) }, bootstrap_request, 1000).await
 }
 
 impl Cluster {
@@ -33,12 +37,12 @@ impl Cluster {
         &self,
         me: NodeId,
         (from, meta): (&Consensus, &SnapshotMeta),
-        (anchor, old): (&Anchor, &State),
+        (anchor, old): (&TrustAnchor, &State),
     ) -> Result<(Trial, u64), ResyncError> {
         let disk = Trial::default();
         let resync = ResyncState { me, anchor, old, settings: &self.settings(me) };
         let store = Store::open_on(disk.clone()).unwrap();
-        let starts = resync.fill(store, meta, async |read| Some(knock(from, me, read).await)).await?;
+        let starts = resync.fill(store, meta, async |read| Some(bootstrap_request(from, me, read).await)).await?;
         // The power fails right after it.
         let image = disk.disk().cut_power(|n| self.net.roll(n));
         Ok((Trial::of(image), starts))
@@ -54,7 +58,7 @@ impl World {
         if self.offer(id).await.is_some() {
             return eyes::broke("X8", format!("a copy of node {id} is offered the state while the node runs"));
         }
-        let anchor = Anchor::of(&self.cluster.node(id).view()).unwrap();
+        let anchor = TrustAnchor::of(&self.cluster.node(id).view()).unwrap();
         let applied = self.cluster.running().iter().filter_map(|c| c.0.storage.ledger().head.applied).max();
         self.crash(id).await;
         if net.roll(2) == 0 {
@@ -82,7 +86,9 @@ impl World {
     /// Asks all other running nodes for the state.
     async fn offer(&self, id: u64) -> Option<(Consensus, SnapshotMeta)> {
         for node in self.cluster.running().into_iter().filter(|node| node.node() != n(id)) {
-            if let BootstrapResponse::Offer(meta) = knock(&node, n(id), BootstrapRequest::Refetch { starts: 0 }).await {
+            if let BootstrapResponse::Offer(meta) =
+                bootstrap_request(&node, n(id), BootstrapRequest::Refetch { starts: 0 }).await
+            {
                 return Some((node, meta));
             }
         }

@@ -20,7 +20,7 @@ use zoneward_ops::health::issues::{Headline, sentences};
 use zoneward_ops::text::units::bytes;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::{MenuEntry, Page, PageResult, Visit, pause};
+use super::{MenuEntry, Page, PageRequest, PageResult, pause};
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{StatusColor, english, heading, name, named, on_devices, post, state};
 use crate::widgets::work::ReasonDetail;
@@ -35,18 +35,18 @@ pub fn configure(config: &mut ServiceConfig) {
 }
 
 #[get("/activity")]
-async fn list(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+async fn list(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let activity = queries::activity::activity(&api, DAYS, fields.text("skip").parse().unwrap_or(0)).await?;
     v.show(&api, page(&v, &activity)).await
 }
 
 #[get("/activity/{id}")]
-async fn one(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+async fn one(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     v.show(&api, backup::page(&v, &queries::activity::backup(&api, &id).await?)).await
 }
 
 #[post("/backups")]
-async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+async fn begin(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let sources: Vec<_> = Some(fields.text("source")).into_iter().filter(|id| !id.is_empty()).collect();
     let back = if sources.is_empty() { "" } else { "activity" };
     match actions::backups::begin(
@@ -67,7 +67,7 @@ async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 #[post("/activity/{id}/stop")]
-async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+async fn stop(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     match actions::backups::stop(&api, Caller::Browser, &id).await {
         // It ended before the click arrived, and the list says how.
         Err(problem) if problem.status != StatusCode::CONFLICT => Err(problem),
@@ -75,11 +75,11 @@ async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
     }
 }
 
-fn stop_button(v: &Visit, id: &str) -> Markup {
+fn stop_button(v: &PageRequest, id: &str) -> Markup {
     html! { form method="post" action=(v.to(format!("activity/{id}/stop"))) { button.quiet.small { (say!(v, "Stop")) } } }
 }
 
-fn page(v: &Visit, a: &ActivityView) -> Page {
+fn page(v: &PageRequest, a: &ActivityView) -> Page {
     let has_job = a.jobs.iter().any(|job| !job.state.is_over());
     let busy = has_job || !(a.running.is_empty() && a.restoring.is_empty() && a.other_steps.is_empty());
     let first = match (a.running.len(), a.restoring.len()) {
@@ -132,7 +132,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
 }
 
 /// When the next backup runs, or what it waits for.
-fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
+fn next(v: &PageRequest, schedules: &[ScheduleView]) -> Markup {
     let first = |state: &str| schedules.iter().filter(|s| s.state == state && s.drill.is_none()).min_by_key(|s| &s.at);
     let when = |s: &ScheduleView| s.at.as_ref().map(|at| v.when(at)).unwrap_or_default();
     html! {
@@ -150,7 +150,7 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
     }
 }
 
-fn waits_for(v: &Visit, s: &ScheduleView) -> String {
+fn waits_for(v: &PageRequest, s: &ScheduleView) -> String {
     match s.why.as_ref().map(Text::english).unwrap_or_default() {
         "running" => say!(v, "for the current backup to finish"),
         "maintenance" => say!(v, "for a rollback to finish"),
@@ -162,7 +162,7 @@ fn waits_for(v: &Visit, s: &ScheduleView) -> String {
     }
 }
 
-fn outcome(v: &Visit, outcome: Outcome) -> Markup {
+fn outcome(v: &PageRequest, outcome: Outcome) -> Markup {
     match outcome {
         Outcome::Done => state(StatusColor::Good, say!(v, "Done")),
         Outcome::Partial => state(StatusColor::Warn, say!(v, "Incomplete")),
@@ -171,7 +171,7 @@ fn outcome(v: &Visit, outcome: Outcome) -> Markup {
     }
 }
 
-fn row(v: &Visit, line: &PastView) -> Markup {
+fn row(v: &PageRequest, line: &PastView) -> Markup {
     let files = |n: u64| v.many(n, "file", "files");
     let (what, note, result, page) = match &line.event {
         ActivityEvent::Backup {

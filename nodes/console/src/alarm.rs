@@ -17,7 +17,7 @@ use zoneward_ops::Caller;
 use zoneward_ops::errors::typed;
 
 use super::visit::{TIMEOUT, encoded};
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{self, StatusColor, back, callout, command, gap, hero, name, named};
@@ -33,7 +33,13 @@ const NOTICES_MAX: usize = 5;
 type Search = Option<Result<RuinView, Problem>>;
 
 #[get("/sources/{id}/alarm")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn show(
+    api: Data<Api>,
+    v: PageRequest,
+    own: ReqData<SignedIn>,
+    id: Path<String>,
+    fields: Fields,
+) -> PageResult {
     let share = own.share();
     let source = alarmed_source(&api, &share, &id)?;
     let mut search = None;
@@ -46,17 +52,17 @@ pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<Str
 }
 
 #[get("/sources/{id}/alarm/archive")]
-pub async fn archive(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>) -> PageResult {
+pub async fn archive(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, id: Path<String>) -> PageResult {
     download::good_versions((&api, &own.share()), &id, v.lang).await
 }
 
 #[post("/sources/{id}/alarm")]
-pub async fn that_was_me(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn that_was_me(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     actions::retention::that_was_me(&api, Caller::Browser, &id, fields.text("checkpoint").parse().unwrap_or(0)).await?;
     Ok(v.redirect(""))
 }
 
-fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
+fn page(v: &PageRequest, s: &AlarmedSource, search: &Search) -> Page {
     let found = search.as_ref().and_then(|found| found.as_ref().ok());
     let waits = found.is_some_and(|found| found.reading.is_some());
     let (tone, first) = verdict(v, s, search);
@@ -84,7 +90,7 @@ fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
 }
 
 /// The first line, with `@` for the source.
-fn verdict(v: &Visit, s: &AlarmedSource, search: &Search) -> (StatusColor, String) {
+fn verdict(v: &PageRequest, s: &AlarmedSource, search: &Search) -> (StatusColor, String) {
     match (search, &s.alarm) {
         (Some(Ok(found)), _) if found.reading.is_some() => {
             (StatusColor::Plain, say!(v, "Scanning @ for encrypted or damaged files"))
@@ -103,7 +109,7 @@ fn verdict(v: &Visit, s: &AlarmedSource, search: &Search) -> (StatusColor, Strin
     }
 }
 
-fn cause(v: &Visit, alarm: &AlarmView) -> String {
+fn cause(v: &PageRequest, alarm: &AlarmView) -> String {
     match alarm.cause {
         AlarmCause::Ruined if alarm.answer == Some(AlarmVerdict::Undone) => {
             say!(v, "@ had encrypted or damaged files at this time")
@@ -116,7 +122,7 @@ fn cause(v: &Visit, alarm: &AlarmView) -> String {
     }
 }
 
-fn last_good(v: &Visit, alarm: &AlarmView) -> String {
+fn last_good(v: &PageRequest, alarm: &AlarmView) -> String {
     match (&alarm.last_good, alarm.checkpoint) {
         (Some(good), _) => say!(v, "The last known good state is from {at}.", at = v.second(&good.at)),
         (None, Some(_)) => say!(v, "The last good checkpoint was deleted."),
@@ -125,7 +131,7 @@ fn last_good(v: &Visit, alarm: &AlarmView) -> String {
 }
 
 /// The link to restore the entire source. `is_second`: the page offers an undo first.
-fn whole(v: &Visit, s: &AlarmedSource, is_second: bool) -> Markup {
+fn whole(v: &PageRequest, s: &AlarmedSource, is_second: bool) -> Markup {
     let Some(alarm) = &s.alarm else { return html! {} };
     let Some(good) = &alarm.last_good else {
         return html! { @if v.is_owner() { div.card {
@@ -158,7 +164,7 @@ fn whole(v: &Visit, s: &AlarmedSource, is_second: bool) -> Markup {
 }
 
 /// The answer "that was me".
-fn own_doing(v: &Visit, s: &AlarmedSource) -> Markup {
+fn own_doing(v: &PageRequest, s: &AlarmedSource) -> Markup {
     if s.alarm.is_none() {
         return html! {};
     }
@@ -178,22 +184,22 @@ fn own_doing(v: &Visit, s: &AlarmedSource) -> Markup {
 }
 
 /// The link to the first page of a source's corrupted files, whatever its alarm says.
-pub fn search_button(v: &Visit, source: &str) -> Markup {
+pub fn search_button(v: &PageRequest, source: &str) -> Markup {
     html! { a.button.quiet href=(v.to(address(source) + "?after=0")) { (say!(v, "Scan for damaged files")) } }
 }
 
 /// The text of the link to an alarm's page.
-pub fn label(v: &Visit, is_of_corruption: bool) -> String {
+pub fn label(v: &PageRequest, is_of_corruption: bool) -> String {
     if is_of_corruption { say!(v, "View affected files") } else { say!(v, "See what happened") }
 }
 
 /// An alarm in two sentences.
-pub fn sentences(v: &Visit, alarm: &AlarmView) -> Markup {
+pub fn sentences(v: &PageRequest, alarm: &AlarmView) -> Markup {
     html! { p { strong { (named(cause(v, alarm), &[&alarm.name])) (say!(v, ". ")) } (last_good(v, alarm)) } }
 }
 
 /// Warns whoever gets suspect files, and links to the good ones.
-pub fn notices(v: &Visit, all: &[AlarmView]) -> Markup {
+pub fn notices(v: &PageRequest, all: &[AlarmView]) -> Markup {
     let way = |alarm: &AlarmView| match (alarm.answer, &alarm.last_good) {
         // The source is repaired, so its page has no files.
         (Some(AlarmVerdict::Undone), Some(good)) => (

@@ -18,7 +18,7 @@ use zoneward_ops::errors::Failure;
 
 #[cfg(test)]
 pub(super) use self::examples::all as examples;
-pub use super::visit::{Visit, encoded, own_page};
+pub use super::visit::{PageRequest, encoded, own_page};
 use crate::widgets::form::Field;
 pub use crate::widgets::form::Fields;
 pub use crate::widgets::frame::Page;
@@ -53,7 +53,7 @@ pub struct Computer {
     pub has_no_recipient: bool,
 }
 
-pub fn respond(v: &Visit, page: Page) -> actix_web::HttpResponse {
+pub fn respond(v: &PageRequest, page: Page) -> actix_web::HttpResponse {
     crate::widgets::frame::respond(v, None, page)
 }
 
@@ -66,15 +66,15 @@ fn live(title: impl Into<String>, body: Markup) -> Page {
     Page { alone: true, ..page(title, body).busy(true) }
 }
 
-fn start(v: &Visit) -> Markup {
+fn start(v: &PageRequest) -> Markup {
     parts::back(v, "", say!(v, "Start"))
 }
 
-fn button(v: &Visit, page: &str, label: impl Render) -> Markup {
+fn button(v: &PageRequest, page: &str, label: impl Render) -> Markup {
     html! { a.button href=(v.to(page)) { (label) } }
 }
 
-fn failure(v: &Visit, failure: &Failure) -> Markup {
+fn failure(v: &PageRequest, failure: &Failure) -> Markup {
     crate::widgets::failures::notice(
         v,
         &zoneward_http::api::Problem::new(actix_web::http::StatusCode::CONFLICT, failure.clone()),
@@ -82,11 +82,11 @@ fn failure(v: &Visit, failure: &Failure) -> Markup {
 }
 
 /// Shows the warnings of the commands, which have no terminal here.
-fn warnings(v: &Visit, all: &[Text]) -> Markup {
+fn warnings(v: &PageRequest, all: &[Text]) -> Markup {
     html! { @if !all.is_empty() { (callout(StatusColor::Warn, html! { @for line in all { p { (english_sentence(v, line)) } } })) } }
 }
 
-fn missing(v: &Visit) -> (String, String, Markup) {
+fn missing(v: &PageRequest) -> (String, String, Markup) {
     (
         say!(v, "Some items are not yet restored on @"),
         say!(v, "A computer was lost. Review the list of what is still missing."),
@@ -95,7 +95,7 @@ fn missing(v: &Visit) -> (String, String, Markup) {
 }
 
 /// The field that unlocks the owner's keys.
-fn secret(v: &Visit, c: &Computer, retry: &FormRetry) -> Markup {
+fn secret(v: &PageRequest, c: &Computer, retry: &FormRetry) -> Markup {
     let fault = retry.fault(v, "secret", say!(v, "This does not unlock the backups."));
     if !c.has_passphrase {
         return Field::new("secret", say!(v, "The 24 recovery words")).fault(fault).lines("");
@@ -105,7 +105,7 @@ fn secret(v: &Visit, c: &Computer, retry: &FormRetry) -> Markup {
 }
 
 /// The first page of a computer that has no zone.
-pub fn welcome(v: &Visit) -> Page {
+pub fn welcome(v: &PageRequest) -> Page {
     let title = say!(v, "Welcome to Zoneward");
     let body = html! {
         (heading(&title, say!(v, "Zoneward backs up the computers in your household. Only you can read the backups.")))
@@ -119,7 +119,7 @@ pub fn welcome(v: &Visit) -> Page {
 }
 
 /// The first page of a computer that has a zone.
-pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
+pub fn tasks(v: &PageRequest, c: &Computer, warned: &[Text]) -> Page {
     let console = |page: &str| format!("console?next={page}");
     let (tone, first, second, action) = match c {
         Computer { runs: false, .. } => (
@@ -195,12 +195,12 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
     page(say!(v, "Assistant"), body)
 }
 
-pub fn closed(v: &Visit) -> Page {
+pub fn closed(v: &PageRequest) -> Page {
     let title = say!(v, "The assistant is closed");
     page(&title, heading(&title, say!(v, "Backups continue in the background. You can close this page.")))
 }
 
-fn stranger(v: &Visit) -> Page {
+fn stranger(v: &PageRequest) -> Page {
     let title = say!(v, "You do not have access to this page");
     let second = say!(
         v,

@@ -15,7 +15,7 @@ use zoneward_http::api::{Api, Problem};
 use zoneward_model::health::audits::AuditPolicy;
 use zoneward_ops::text::units::bytes;
 
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::widgets::addresses;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{
@@ -28,12 +28,12 @@ const SAMPLE: f64 = 1.0;
 const DAY_S: u32 = 86_400;
 
 #[get("/checks")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &check_jobs::view(&api).await?, &FormRetry::default())).await
 }
 
 #[post("/checks")]
-pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn act(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     match fields.text("do").as_str() {
         "quick" => check_jobs::begin(&api, CheckDepth::Part(SAMPLE))?,
         "all" => check_jobs::begin(&api, CheckDepth::Everything)?,
@@ -44,7 +44,7 @@ pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 #[post("/checks/audits")]
-pub async fn set_audits(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn set_audits(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let seconds = |field: &str| {
         fields.text(field).parse().map_err(|_| Problem::value(field, "choose one of the options on the page"))
     };
@@ -61,7 +61,7 @@ pub async fn set_audits(api: Data<Api>, v: Visit, fields: Fields) -> PageResult 
     }
 }
 
-fn page(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Page {
+fn page(v: &PageRequest, c: &ChecksView, retry: &FormRetry) -> Page {
     let running = c.last.as_ref().filter(|last| last.verdict.is_none());
     let button = |what, label: String, quiet| parts::post(v, "checks", label, quiet, &[("do", what)]);
     let body = html! {
@@ -92,7 +92,7 @@ fn page(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Page {
     retry.finish(Page::new(MenuEntry::Setup, say!(v, "Checks"), body).busy(running.is_some()))
 }
 
-fn top(v: &Visit, last: Option<&CheckJob>) -> Markup {
+fn top(v: &PageRequest, last: Option<&CheckJob>) -> Markup {
     let Some(last) = last else {
         let second =
             say!(v, "Zoneward checks them automatically and repairs what it can. You can also run a check now.");
@@ -121,7 +121,7 @@ fn top(v: &Visit, last: Option<&CheckJob>) -> Markup {
     hero(tone, tone.icon(), first, second, html! {})
 }
 
-fn details(v: &Visit, verdict: &CheckJobVerdict) -> Markup {
+fn details(v: &PageRequest, verdict: &CheckJobVerdict) -> Markup {
     let why = |lines: Vec<&Text>| {
         callout(StatusColor::Bad, html! { @for line in lines { p { (english_sentence(v, line)) } } })
     };
@@ -132,7 +132,7 @@ fn details(v: &Visit, verdict: &CheckJobVerdict) -> Markup {
     }
 }
 
-fn findings(v: &Visit, found: &CheckJobFindings) -> Markup {
+fn findings(v: &PageRequest, found: &CheckJobFindings) -> Markup {
     let more = |all: u64, named: usize| html! { @if all > named as u64 { p.hush { (say!(v, "and {n} more", n = all - named as u64)) } } };
     callout(
         if found.has_damage { StatusColor::Bad } else { StatusColor::Warn },
@@ -150,7 +150,7 @@ fn findings(v: &Visit, found: &CheckJobFindings) -> Markup {
     )
 }
 
-fn drill(v: &Visit, s: &DrillableSource) -> Markup {
+fn drill(v: &PageRequest, s: &DrillableSource) -> Markup {
     html! {
         div.card.last {
             div {
@@ -170,7 +170,7 @@ fn drill(v: &Visit, s: &DrillableSource) -> Markup {
     }
 }
 
-fn audits(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Markup {
+fn audits(v: &PageRequest, c: &ChecksView, retry: &FormRetry) -> Markup {
     let every = |seconds: u32| match seconds {
         0 => say!(v, "Never"),
         DAY_S => say!(v, "Every day"),
@@ -199,7 +199,7 @@ pub fn examples() -> Vec<super::Example> {
     use zoneward_backup::health::check::CheckProgress;
 
     use super::Example;
-    fn draw(v: &Visit, verdict: Option<Option<CheckJobVerdict>>) -> Page {
+    fn draw(v: &PageRequest, verdict: Option<Option<CheckJobVerdict>>) -> Page {
         let progress = CheckProgress { done: (3 << 30).into(), total: (8 << 30).into(), ..Default::default() };
         let started_ms = v.now_ms - 600_000;
         let source = |is_here| DrillableSource {

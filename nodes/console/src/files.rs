@@ -24,7 +24,7 @@ use zoneward_ops::errors::typed;
 use zoneward_sources::kinds::shared::image::inside::InnerPath;
 
 use super::visit::{TIMEOUT, encoded};
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
@@ -123,7 +123,7 @@ pub fn parted(path: &str) -> (&str, &str) {
     }
 }
 
-fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, Problem> {
+fn manner(v: &PageRequest, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, Problem> {
     let end_of = |day: String| day.parse::<jiff::civil::Date>()?.tomorrow()?.to_zoned(v.time_zone.clone());
     let end =
         exact(fields, "day").map(end_of).transpose().map_err(|_| Problem::value("day", "a date such as 2026-12-18"))?;
@@ -141,7 +141,7 @@ fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, P
 }
 
 #[get("/files")]
-pub async fn files(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn files(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let mut manner = manner(&v, &own, &fields)?;
     let q = fields.text("q");
     let cursor = exact(&fields, "after");
@@ -193,7 +193,7 @@ pub async fn content(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> 
     download((&api, &own.share()), &exact(&fields, "of").unwrap_or_default(), exact(&fields, "on").as_deref()).await
 }
 
-fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
+fn page(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Page {
     let waits = f.on.is_none() || f.reading.is_some();
     let top = html! {
         @if a.q.is_empty() && a.at != "/" { (crumbs(v, a)) }
@@ -229,7 +229,7 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
 }
 
 /// A search that is too long, or whose pattern has a mistake. The field keeps the text.
-fn unsearchable(v: &Visit, a: &FilesQuery, problem: &Problem) -> Page {
+fn unsearchable(v: &PageRequest, a: &FilesQuery, problem: &Problem) -> Page {
     let first = say!(v, "This search is not valid");
     let second = say!(v, "Enter words from the file name, or a pattern such as ");
     let body = html! {
@@ -241,7 +241,7 @@ fn unsearchable(v: &Visit, a: &FilesQuery, problem: &Problem) -> Page {
     Page::new(MenuEntry::Files, first, body)
 }
 
-fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
+fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     let Some(on) = &f.on else {
         return html! {
             h1 { @if f.backing_up { (say!(v, "The first backup is running")) } @else { (say!(v, "Nothing is backed up yet")) } }
@@ -279,7 +279,7 @@ fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     }
 }
 
-fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
+fn crumbs(v: &PageRequest, a: &FilesQuery) -> Markup {
     let above = std::iter::successors(Some(parted(&a.at).0), |at| Some(parted(at).0)).take_while(|at| *at != "/");
     let above: Vec<&str> = above.take(CRUMBS_MAX + 1).collect();
     html! {
@@ -291,7 +291,7 @@ fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
     }
 }
 
-fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
+fn search_field(v: &PageRequest, a: &FilesQuery) -> Markup {
     let label = say!(v, "Search by file name");
     html! {
         form.find role="search" action=(v.to("files")) {
@@ -303,7 +303,7 @@ fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
 }
 
 /// The links to other times, and to deleted files.
-fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
+fn moments(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     let link = |to: FilesQuery, label: String| html! { a.button.quiet.small href=(v.to(to.address())) { (label) } };
     let toggle = if a.deleted { say!(v, "Hide deleted files") } else { say!(v, "Show deleted files") };
     let started = f.on.as_ref().and_then(|on| on.started.parse::<jiff::Timestamp>().ok());
@@ -340,7 +340,7 @@ fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
 }
 
 /// The links to recovery points between backups.
-fn continuous(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
+fn continuous(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     let time = a.time.as_ref().map(|time| format!("?time={}", encoded(time))).unwrap_or_default();
     html! {
         @for (id, source) in f.continuous.iter().take(CRUMBS_MAX) {
@@ -353,7 +353,7 @@ fn continuous(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     }
 }
 
-fn closed(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
+fn closed(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
     html! {
         @if !f.owner_only.is_empty() && a.q.is_empty() {
             @let first = match f.items.is_empty() {
@@ -369,7 +369,7 @@ fn closed(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
     }
 }
 
-pub fn restore_command(v: &Visit, seq: u64, path: &str) -> Markup {
+pub fn restore_command(v: &PageRequest, seq: u64, path: &str) -> Markup {
     html! {
         (command(v, t!("zoneward --with-owner-key restore {seq}:{} --to DIR", typed(path))))
         p.hush { (name("DIR")) (say!(v, " is the folder to restore into.")) }
@@ -377,7 +377,7 @@ pub fn restore_command(v: &Visit, seq: u64, path: &str) -> Markup {
 }
 
 /// A note on a write-only source, with the command that opens it.
-pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Markup {
+pub fn owner_only(v: &PageRequest, first: impl maud::Render, command: Markup) -> Markup {
     callout(
         StatusColor::Warn,
         html! {
@@ -389,7 +389,7 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Marku
     )
 }
 
-pub fn being_read(v: &Visit, reading: FileJobPending) -> Markup {
+pub fn being_read(v: &PageRequest, reading: FileJobPending) -> Markup {
     html! {
         div.running {
             span #reading { (say!(v, "Loading the file list")) }

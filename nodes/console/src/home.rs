@@ -14,7 +14,7 @@ use zoneward_ops::i18n::{self, RatingKind};
 use zoneward_ops::text::units::bytes;
 
 use super::visit::encoded;
-use super::{MenuEntry, Page, PageResult, Visit, alarm, pause, plain_language, to_do};
+use super::{MenuEntry, Page, PageRequest, PageResult, alarm, pause, plain_language, to_do};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{StatusColor, callout, figure, gap, name, on_devices, post, sentence, state, verdict};
@@ -26,7 +26,7 @@ const SOURCES_MAX: usize = 12;
 const PAID_DAYS: i64 = 120;
 
 #[get("/")]
-pub async fn home(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+pub async fn home(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     let (mut overview, top) = queries::overview::overview(&api).await?;
     let state = api.node.cluster.view();
     let share = own.share();
@@ -37,7 +37,7 @@ pub async fn home(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResul
 }
 
 #[post("/later")]
-pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn later(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     actions::snooze::put_off(&api, fields.text("key")).await?;
     Ok(v.redirect(""))
 }
@@ -55,7 +55,7 @@ fn cured(o: &OverviewView) -> Option<&TroubleView> {
     if o.begins_with_cause || is_urgent { Some(first) } else { None }
 }
 
-fn action(v: &Visit, o: &OverviewView) -> Markup {
+fn action(v: &PageRequest, o: &OverviewView) -> Markup {
     let Some(cured) = cured(o) else {
         let is_idle =
             o.can_back_up && o.running.is_empty() && !o.empty && o.availability.as_ref().is_none_or(|a| a.number < 5);
@@ -67,7 +67,7 @@ fn action(v: &Visit, o: &OverviewView) -> Markup {
     html! { div.stack { (to_do::button(v, first, false).unwrap_or_else(details)) @if o.may_put_off { (to_do::later(v, first)) } } }
 }
 
-fn page(v: &Visit, o: &OverviewView) -> Page {
+fn page(v: &PageRequest, o: &OverviewView) -> Page {
     let level = o.reliability.number;
     let title = v.shown(sentences::headline(o.headline));
     let second = html! {
@@ -94,7 +94,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
     Page::new(MenuEntry::Home, title, body).busy(!o.running.is_empty() || !o.restoring.is_empty())
 }
 
-fn search(v: &Visit) -> Markup {
+fn search(v: &PageRequest) -> Markup {
     html! {
         form.find role="search" action=(v.to("files")) {
             input name="q" type="search" required aria-label=(say!(v, "Search all checkpoints for a file"))
@@ -107,7 +107,7 @@ fn search(v: &Visit) -> Markup {
 
 /// For members and viewers. Problems name other people's files, so it has none. `o` has only their own sources and
 /// alarms.
-fn family_page(v: &Visit, o: &OverviewView) -> Page {
+fn family_page(v: &PageRequest, o: &OverviewView) -> Page {
     let second = match o.headline {
         Headline::Level(..=2) => say!(v, "No action is needed."),
         _ => say!(v, "Contact the person who set up the backups."),
@@ -131,7 +131,7 @@ fn family_page(v: &Visit, o: &OverviewView) -> Page {
 }
 
 /// The reason for the first line, unless a box below gives it.
-fn why(v: &Visit, o: &OverviewView) -> Markup {
+fn why(v: &PageRequest, o: &OverviewView) -> Markup {
     let Some(finding) = finding(o) else {
         return html! { @if o.needs_attention { (to_do::reason(v, None)) } };
     };
@@ -152,7 +152,7 @@ fn why(v: &Visit, o: &OverviewView) -> Markup {
     }
 }
 
-fn reason(v: &Visit, o: &OverviewView) -> Markup {
+fn reason(v: &PageRequest, o: &OverviewView) -> Markup {
     html! {
         span #reason { (why(v, o)) }
         @if o.empty && !o.running.is_empty() {
@@ -170,7 +170,7 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
 }
 
 /// The daemon has neither the 24 words nor a person's consent, so the buttons are the assistant's.
-fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
+fn not_back(v: &PageRequest, rows: &[TroubleView]) -> Markup {
     html! {
         h2 { (say!(v, "Not yet restored")) }
         div.card.stack {
@@ -181,7 +181,7 @@ fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
     }
 }
 
-fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
+fn things_to_do(v: &PageRequest, o: &OverviewView) -> Markup {
     // Before the first backup, the first lines ask for a target too.
     let is_reported = |t: &TroubleView| {
         if matches!(t.trouble.kind, HealthIssueKind::MassChange { .. } | HealthIssueKind::MaybeOlder { .. }) {
@@ -207,7 +207,7 @@ fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
     }
 }
 
-fn figures(v: &Visit, o: &OverviewView) -> Markup {
+fn figures(v: &PageRequest, o: &OverviewView) -> Markup {
     let unknown = || html! { (say!(v, "Unknown")) };
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
@@ -243,7 +243,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
     }
 }
 
-fn sources(v: &Visit, all: &[SourceView]) -> Markup {
+fn sources(v: &PageRequest, all: &[SourceView]) -> Markup {
     html! {
         h2 { (say!(v, "Backup sources")) a href=(v.to("setup")) { (say!(v, "Change")) } }
         (table(v, all))
@@ -253,7 +253,7 @@ fn sources(v: &Visit, all: &[SourceView]) -> Markup {
     }
 }
 
-fn table(v: &Visit, all: &[SourceView]) -> Markup {
+fn table(v: &PageRequest, all: &[SourceView]) -> Markup {
     html! {
         table {
             thead { tr {
@@ -267,7 +267,7 @@ fn table(v: &Visit, all: &[SourceView]) -> Markup {
     }
 }
 
-fn row(v: &Visit, s: &SourceView) -> Markup {
+fn row(v: &PageRequest, s: &SourceView) -> Markup {
     let last = html! {
         @match &s.last_success {
             Some(at) if s.refused.is_some() => (state(StatusColor::Warn, v.moment(at))),

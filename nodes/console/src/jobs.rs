@@ -10,7 +10,7 @@ use zoneward_ops::Caller;
 use zoneward_ops::errors::typed;
 
 use super::alarm::{self, undone};
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{
@@ -18,7 +18,7 @@ use crate::widgets::parts::{
 };
 
 #[post("/sources/{id}/jobs")]
-pub async fn begin(api: Data<Api>, v: Visit, source: Path<String>, fields: Fields) -> PageResult {
+pub async fn begin(api: Data<Api>, v: PageRequest, source: Path<String>, fields: Fields) -> PageResult {
     let given = |field| exact(&fields, field);
     let with = fields.all("with").map(|id| String::from_utf8_lossy(id).into_owned()).collect();
     let apply = fields.has("apply");
@@ -47,16 +47,16 @@ pub async fn begin(api: Data<Api>, v: Visit, source: Path<String>, fields: Field
 }
 
 #[get("/jobs/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     v.show(&api, page(&v, &jobs::job(&api, &id)?)).await
 }
 
 #[post("/jobs/{id}/stop")]
-pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn stop(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     Ok(v.redirect(format!("jobs/{}", jobs::stop(&api, Caller::Browser, &id).await?.id)))
 }
 
-fn title(v: &Visit, action: &JobAction) -> String {
+fn title(v: &PageRequest, action: &JobAction) -> String {
     match action {
         JobAction::Drill {} => say!(v, "Drill"),
         JobAction::Start { .. } => say!(v, "Test instance"),
@@ -71,7 +71,7 @@ fn title(v: &Visit, action: &JobAction) -> String {
 }
 
 /// The first line, and the sentence under it.
-fn verdict(v: &Visit, job: &JobView) -> (StatusColor, Markup, String) {
+fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Markup, String) {
     let title = title(v, &job.request);
     let began = say!(v, "Started {at}.", at = v.when(&job.started));
     let time = job.result.as_of.as_ref().map(|at| v.when(at)).unwrap_or_default();
@@ -162,7 +162,7 @@ fn client(source: &str, socket: &str) -> String {
 }
 
 /// The buttons after the preview of a takeover. Suspect files leave a choice.
-fn takeover_buttons(v: &Visit, job: &JobView, with: &[String], chosen: Option<(&str, &str)>) -> Markup {
+fn takeover_buttons(v: &PageRequest, job: &JobView, with: &[String], chosen: Option<(&str, &str)>) -> Markup {
     let confirm = |label: String, quiet: bool, version: Option<(&str, &str)>| {
         let mut fields = vec![("action", "takeover"), ("apply", "on")];
         fields.extend(with.iter().map(|id| ("with", id.as_str())));
@@ -186,7 +186,7 @@ fn takeover_buttons(v: &Visit, job: &JobView, with: &[String], chosen: Option<(&
 }
 
 /// The buttons after a job.
-fn next(v: &Visit, job: &JobView) -> Markup {
+fn next(v: &PageRequest, job: &JobView) -> Markup {
     let link = |to: String, label: String| html! { p { a.button.quiet href=(v.to(to)) { (label) } } };
     match (job.state, &job.request) {
         (JobState::Done, JobAction::Takeover { with, apply: false, checkpoint, .. }) => {
@@ -208,7 +208,7 @@ fn next(v: &Visit, job: &JobView) -> Markup {
     }
 }
 
-fn page(v: &Visit, job: &JobView) -> Page {
+fn page(v: &PageRequest, job: &JobView) -> Page {
     let (tone, first, second) = verdict(v, job);
     let end = |label: String| parts::post(v, &format!("jobs/{}/stop", job.id), label, true, &[]);
     let body = html! {
@@ -250,7 +250,7 @@ fn page(v: &Visit, job: &JobView) -> Page {
 }
 
 /// The jobs that run, and the last few: of one source, or of all.
-pub fn list(v: &Visit, all: &[JobView], source: Option<&str>) -> Markup {
+pub fn list(v: &PageRequest, all: &[JobView], source: Option<&str>) -> Markup {
     let own = all.iter().filter(|job| source.is_none_or(|id| job.source == id)).enumerate();
     html! { @for (_, job) in own.filter(|(n, job)| *n < if source.is_some() { 1 } else { 5 } || !job.state.is_over()) {
         @let (tone, first, _) = verdict(v, job);
@@ -294,7 +294,7 @@ pub fn examples() -> Vec<super::Example> {
     fn takeover() -> JobView {
         moved(JobAction::Takeover { with: Vec::new(), apply: false, checkpoint: None, newest: false })
     }
-    type Draw = fn(&Visit) -> Page;
+    type Draw = fn(&PageRequest) -> Page;
     let all: [(_, Draw); _] = [
         ("job-busy", |v| page(v, &load(JobState::Running))),
         ("job-loaded", |v| page(v, &load(JobState::Done))),

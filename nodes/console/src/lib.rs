@@ -1,8 +1,8 @@
 //! The web console, and the pages of the assistant and of a recovery. The console is served on the port of the REST
 //! API, and its pages are thin around [`zoneward_http::api::queries`] and [`zoneward_http::api::actions`].
 //!
-//! A page is a pure function of a [`Visit`] and a struct that REST answers with too. Its handler only asks for the
-//! struct and hands the [`Page`] to [`Visit::show`]. Each page has `examples()`, which tests draw without a zone.
+//! A page is a pure function of a [`PageRequest`] and a struct that REST answers with too. Its handler only asks for the
+//! struct and hands the [`Page`] to [`PageRequest::show`]. Each page has `examples()`, which tests draw without a zone.
 //! `docs/console.md` is the manual.
 //!
 //! A module uses only those above it in this table. A test reads the table and checks that.
@@ -62,7 +62,7 @@ use actix_web::{HttpResponse, guard};
 use zoneward_http::api::{ForPage, Problem};
 
 pub use self::recovery::server::RecoveryServer;
-use self::visit::Visit;
+use self::visit::PageRequest;
 use crate::widgets::frame::{MenuEntry, Page};
 
 /// A handler's response. A failure becomes a page of its own.
@@ -129,7 +129,7 @@ struct Example {
     /// The page and the state, as in `home-busy`. It names the screenshot. One that ends in `-member` or `-viewer` is
     /// drawn for that role.
     name: &'static str,
-    draw: fn(&Visit) -> Page,
+    draw: fn(&PageRequest) -> Page,
 }
 
 /// Every page in every state.

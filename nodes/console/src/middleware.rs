@@ -25,7 +25,7 @@ use zoneward_http::console_auth::people::PersonRole;
 use zoneward_ops::errors::{Failure, table};
 
 use super::visit::{asked_lang, header};
-use super::{PageResult, Visit, language, live};
+use super::{PageRequest, PageResult, language, live};
 use crate::access::rights::{self, RouteNeed};
 use crate::access::signed_in::{SignedIn, secrets};
 use crate::access::{audit_log, login};
@@ -97,7 +97,7 @@ fn access(need: RouteNeed, role: Option<PersonRole>, is_expired: bool) -> Access
 }
 
 /// The sign-in that a request's cookie stands for. `None` if it has none, is locked, or its person was removed.
-fn signed_in(api: &Data<Api>, req: &HttpRequest, v: &Visit, is_use: bool) -> Option<SignedIn> {
+fn signed_in(api: &Data<Api>, req: &HttpRequest, v: &PageRequest, is_use: bool) -> Option<SignedIn> {
     let SignInStatus::In(id) = admit(api, &secrets(api, req), is_use) else { return None };
     let browsers = api.console_auth.browsers();
     let person = browsers.person_of(&id)?.map(|person| PersonView::of(person, v.now_ms));
@@ -108,7 +108,7 @@ fn signed_in(api: &Data<Api>, req: &HttpRequest, v: &Visit, is_use: bool) -> Opt
 async fn check(
     req: &mut ServiceRequest,
     api: &Data<Api>,
-    v: &Visit,
+    v: &PageRequest,
     need: RouteNeed,
 ) -> Result<Option<HttpResponse>, Problem> {
     let is_open = need == RouteNeed::Anybody;
@@ -147,7 +147,7 @@ async fn check(
     Ok(None)
 }
 
-fn chooses_language(req: &HttpRequest, v: &Visit) -> bool {
+fn chooses_language(req: &HttpRequest, v: &PageRequest) -> bool {
     asked_lang(req).is_some() && !v.is_automatic && !v.posted
 }
 
@@ -156,7 +156,7 @@ pub async fn front(
     mut req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let v = Visit::of(req.request());
+    let v = PageRequest::of(req.request());
     let (need, act) = rights::of(v.posted, req.match_info().as_str());
     // After the handler, the thing may be gone.
     let object = if act.is_some() { audit_log::object(&api, &v.address()) } else { None };
@@ -190,13 +190,13 @@ pub async fn front(
         note(&api, AuditEntry { at_ms: v.now_ms, person, act, object, refused }).await;
     }
     if let Some(problem) = problem {
-        let page = failure(&api, &Visit::of(res.request()), &problem, own.is_some()).await;
+        let page = failure(&api, &PageRequest::of(res.request()), &problem, own.is_some()).await;
         res = res.into_response(page);
     }
     Ok(with_headers(res, &v))
 }
 
-pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResponse<BoxBody> {
+pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &PageRequest) -> ServiceResponse<BoxBody> {
     if chooses_language(res.request(), v)
         && let Some(cookie) = language::cookie(v)
     {
@@ -213,7 +213,7 @@ pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResp
     res
 }
 
-async fn failure(api: &Data<Api>, v: &Visit, problem: &Problem, is_in: bool) -> HttpResponse {
+async fn failure(api: &Data<Api>, v: &PageRequest, problem: &Problem, is_in: bool) -> HttpResponse {
     // The page names the first failure, also if the zone cannot be asked.
     let top = if is_in { queries::top::top(api).await.ok() } else { None };
     let mut answer = frame::respond(v, top.as_ref(), failures::page(v, problem));

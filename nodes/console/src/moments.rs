@@ -16,7 +16,7 @@ use zoneward_ops::text::time_input::parse_at;
 use zoneward_ops::text::units::utc_time;
 
 use super::visit::{TIMEOUT, encoded};
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::addresses;
 use crate::widgets::form::{Field, Fields};
@@ -33,7 +33,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// The page's parameters.
 #[derive(Default)]
-struct Asked {
+struct TimelineQuery {
     /// As it was typed.
     time: String,
     range: TimelineRange,
@@ -75,21 +75,27 @@ impl TimelineRange {
 }
 
 #[get("/sources/{id}/moments")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>, fields: Fields) -> PageResult {
-    let asked = Asked { time: fields.text("time"), range: TimelineRange::of(&fields) };
+pub async fn show(
+    api: Data<Api>,
+    v: PageRequest,
+    own: ReqData<SignedIn>,
+    id: Path<String>,
+    fields: Fields,
+) -> PageResult {
+    let asked = TimelineQuery { time: fields.text("time"), range: TimelineRange::of(&fields) };
     let view = covered((&api, &own.share()), &id, Some(asked.range.span(v.now_ms)), TIMEOUT).await?;
     v.show(&api, page(&v, &asked, &view)).await
 }
 
 struct TimelineDrawing<'a> {
-    v: &'a Visit,
-    asked: &'a Asked,
+    v: &'a PageRequest,
+    asked: &'a TimelineQuery,
     view: &'a CoveredView,
     spans: Vec<TimeSpan>,
     chosen: Option<u64>,
 }
 
-fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
+fn page(v: &PageRequest, asked: &TimelineQuery, view: &CoveredView) -> Page {
     let spans =
         view.covered.iter().map(|span| TimeSpan { from_ms: span.from.ms(), until_ms: span.until.ms() }).collect();
     let time = (!asked.time.is_empty()).then(|| parse_at(&asked.time, v.now_ms, &v.time_zone)).transpose();
@@ -284,11 +290,11 @@ pub fn examples() -> Vec<super::Example> {
             ..CoveredView::default()
         }
     }
-    fn at(time: &str) -> Asked {
-        Asked { time: time.into(), range: TimelineRange::All }
+    fn at(time: &str) -> TimelineQuery {
+        TimelineQuery { time: time.into(), range: TimelineRange::All }
     }
     const DAYS: [(f64, f64); 3] = [(50.0, 35.0), (26.0, 11.0), (10.9, 0.0)];
-    type Draw = fn(&Visit) -> Page;
+    type Draw = fn(&PageRequest) -> Page;
     let all: [(_, Draw); _] = [
         ("moments-empty", |v| page(v, &at("25:00"), &of(&[]))),
         ("moments-good", |v| page(v, &at("2026-12-17 18:00"), &of(&DAYS))),

@@ -10,18 +10,18 @@ use zoneward_ops::Caller;
 use zoneward_ops::health::issues::{HealthIssueKind, sentences};
 use zoneward_ops::zone::pause::{self as ops, DEFAULT_HOURS};
 
-use super::{PageResult, Visit};
+use super::{PageRequest, PageResult};
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{StatusColor, callout, post, sentence};
 
 #[post("/pause")]
-pub async fn pause(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn pause(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     operate(&api, Caller::Browser, |cx| ops::pause(cx, None)).await?;
     Ok(v.redirect(back(&fields)))
 }
 
 #[post("/resume")]
-pub async fn resume(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn resume(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     operate(&api, Caller::Browser, ops::resume).await?;
     Ok(v.redirect(back(&fields)))
 }
@@ -31,12 +31,12 @@ fn back(fields: &Fields) -> &'static str {
 }
 
 /// `page` is the one that shows it.
-pub fn button(v: &Visit, holds: &WorkHolds, page: &str) -> Markup {
+pub fn button(v: &PageRequest, holds: &WorkHolds, page: &str) -> Markup {
     let label = say!(v, "Pause transfers for {n} hours", n = DEFAULT_HOURS);
     html! { @if holds.can_pause { (post(v, "pause", label, true, &[("back", page)])) } }
 }
 
-pub fn notes(v: &Visit, holds: &WorkHolds, page: &str) -> Markup {
+pub fn notes(v: &PageRequest, holds: &WorkHolds, page: &str) -> Markup {
     html! { @for issue in &holds.troubles { (callout(StatusColor::Plain, html! {
         @if let HealthIssueKind::TransfersPaused { until_ms } = &issue.kind {
             p { strong { (say!(v, "Transfers are paused.")) } }

@@ -17,18 +17,18 @@ use zoneward_ops::health::issues::HealthIssueKind;
 
 #[cfg(test)]
 pub use self::examples::examples;
-use super::{MenuEntry, Page, PageResult, Visit, to_do};
+use super::{MenuEntry, Page, PageRequest, PageResult, to_do};
 use crate::widgets::parts::{Icon, StatusColor, by_assistant, callout, command, hero, name, state};
 use crate::widgets::work;
 
 const PRINT_AGAIN: &str = "zoneward key show-recovery --same-words";
 
 #[get("/recovery")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &queries::recovery(&api).await?)).await
 }
 
-fn page(v: &Visit, r: &RecoveryView) -> Page {
+fn page(v: &PageRequest, r: &RecoveryView) -> Page {
     let (tone, first, second) = summary(v, r);
     // The button fits the first line.
     let action = html! {
@@ -57,7 +57,7 @@ fn is_damaged(r: &RecoveryView) -> bool {
 }
 
 /// The worst thing first.
-fn summary(v: &Visit, r: &RecoveryView) -> (StatusColor, String, String) {
+fn summary(v: &PageRequest, r: &RecoveryView) -> (StatusColor, String, String) {
     let is_lost =
         causes(r).any(|cause| !matches!(cause, RatingCause::CopiesDamaged { .. } | RatingCause::CopiesMissing { .. }));
     let (tone, first) = match (is_damaged(r), r.kit) {
@@ -76,7 +76,7 @@ fn summary(v: &Visit, r: &RecoveryView) -> (StatusColor, String, String) {
     (tone, first, second)
 }
 
-fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
+fn repairs(v: &PageRequest, r: &RecoveryView) -> Markup {
     html! {
         h2 { (say!(v, "Repairs")) }
         @for trouble in &r.damage { @match &trouble.trouble.kind {
@@ -101,7 +101,7 @@ fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
     }
 }
 
-fn kit(v: &Visit, r: &RecoveryView) -> Markup {
+fn kit(v: &PageRequest, r: &RecoveryView) -> Markup {
     let on_device = html! { (say!(v, "On ")) (name(&r.device)) };
     let what = say!(
         v,
@@ -148,7 +148,7 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
     }
 }
 
-fn loss(v: &Visit, r: &RecoveryView) -> Markup {
+fn loss(v: &PageRequest, r: &RecoveryView) -> Markup {
     html! {
         h2 { (say!(v, "What to do after data loss")) }
         div.card { dl.facts {
@@ -181,7 +181,7 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
     }
 }
 
-fn rollback(v: &Visit, r: &RecoveryView) -> Markup {
+fn rollback(v: &PageRequest, r: &RecoveryView) -> Markup {
     html! {
         @if let Some(seq) = r.last_checkpoint {
             h2 { (say!(v, "Roll back to an earlier checkpoint")) }

@@ -16,7 +16,7 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::RestoreId;
 
 use super::files::fitting;
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{
@@ -30,7 +30,13 @@ pub use self::examples::examples;
 const PATHS_SHOWN: usize = 6;
 
 #[get("/restores/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn show(
+    api: Data<Api>,
+    v: PageRequest,
+    id: Path<String>,
+    own: ReqData<SignedIn>,
+    fields: Fields,
+) -> PageResult {
     let restore = match (fields.text("device").parse(), id.parse()) {
         (Ok(device), Ok(id)) => queries::on_device((&api, &own.share()), device, PutBackCall::Show(id)).await?,
         _ => queries::shared(&api, &own.share(), &id)?,
@@ -39,7 +45,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<Signe
 }
 
 #[post("/restores/{id}/stop")]
-pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
+pub async fn stop(api: Data<Api>, v: PageRequest, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
     queries::shared(&api, &own.share(), &id)?;
     match actions::restores::stop(&api, &id).await {
         // It ended by itself meanwhile, and its page says how.
@@ -49,7 +55,7 @@ pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<Signe
 }
 
 #[post("/restores/{id}/retry")]
-pub async fn retry(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
+pub async fn retry(api: Data<Api>, v: PageRequest, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
     queries::shared(&api, &own.share(), &id)?;
     // A second click finds the restore of the first.
     let hash = sha256(&[b"zoneward retry\0", id.as_bytes()]);
@@ -63,7 +69,7 @@ pub async fn retry(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<Sign
     Ok(v.redirect(format!("restores/{}", again.id)))
 }
 
-fn page(v: &Visit, r: &RestoreView) -> Page {
+fn page(v: &PageRequest, r: &RestoreView) -> Page {
     let (tone, first, second) = summary(v, r);
     let again = |label| button(v, &format!("restores/{}/retry", r.id), label, false, &[]);
     let action = match r.state {
@@ -85,7 +91,7 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     Page::new(if v.is_owner() { MenuEntry::Activity } else { MenuEntry::Files }, first, body).busy(r.ended.is_none())
 }
 
-fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
+fn summary(v: &PageRequest, r: &RestoreView) -> (StatusColor, String, Markup) {
     let files = |n| v.many(n, "file", "files");
     let may_close = say!(v, "You can close this page. The restore continues, even after a restart.");
     let (tone, first, second) = match r.state {
@@ -144,7 +150,7 @@ fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
     (if is_suspect { StatusColor::Warn } else { tone }, first, html! { (second) })
 }
 
-fn progress(v: &Visit, r: &RestoreView) -> Markup {
+fn progress(v: &PageRequest, r: &RestoreView) -> Markup {
     let label = match (&r.waits_for, r.total_files) {
         (Some(why), _) => html! { (say!(v, "Waiting: ")) (english(v, why)) },
         (None, Some(total)) => {
@@ -163,7 +169,7 @@ fn progress(v: &Visit, r: &RestoreView) -> Markup {
     running(v, "restoring", label, &figures, stop_it)
 }
 
-fn paths(v: &Visit, all: &[String]) -> Markup {
+fn paths(v: &PageRequest, all: &[String]) -> Markup {
     html! {
         ul.paths {
             @for path in all.iter().take(PATHS_SHOWN) { li { (name(path)) } }
@@ -173,7 +179,7 @@ fn paths(v: &Visit, all: &[String]) -> Markup {
     }
 }
 
-fn facts(v: &Visit, r: &RestoreView) -> Markup {
+fn facts(v: &PageRequest, r: &RestoreView) -> Markup {
     html! {
         div.card { dl.facts {
             dt { (say!(v, "Destination folder")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
@@ -188,7 +194,7 @@ fn facts(v: &Visit, r: &RestoreView) -> Markup {
 }
 
 /// Things that are not quite as they were stored.
-fn notes(v: &Visit, r: &RestoreView) -> Markup {
+fn notes(v: &PageRequest, r: &RestoreView) -> Markup {
     let files = |n| v.many(n, "file", "files");
     html! {
         @if r.warnings + r.withheld + r.put_aside_count > 0 {
@@ -211,7 +217,7 @@ fn notes(v: &Visit, r: &RestoreView) -> Markup {
     }
 }
 
-fn failures(v: &Visit, r: &RestoreView) -> Markup {
+fn failures(v: &PageRequest, r: &RestoreView) -> Markup {
     let row = |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
     let rows = fitting(r.failed_paths.iter().map(row), facts(v, r).0.len() + 2000);
     let rest = r.failed.saturating_sub(rows.len() as u64);

@@ -13,7 +13,7 @@ use zoneward_ops::i18n::{self, RatingKind, capital};
 
 #[cfg(test)]
 pub use self::examples::examples;
-use super::{MenuEntry, Page, PageResult, Visit, to_do};
+use super::{MenuEntry, Page, PageRequest, PageResult, to_do};
 use crate::widgets::frame;
 use crate::widgets::parts::{StatusColor, back, verdict};
 
@@ -21,12 +21,12 @@ use crate::widgets::parts::{StatusColor, back, verdict};
 const SHOWN_MAX: usize = 30;
 
 #[get("/safety")]
-pub async fn safety(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn safety(api: Data<Api>, v: PageRequest) -> PageResult {
     let (safety, top) = queries::overview::safety(&api).await?;
     Ok(frame::show(&api, &v, &top, page(&v, &safety)))
 }
 
-fn page(v: &Visit, s: &Safety) -> Page {
+fn page(v: &PageRequest, s: &Safety) -> Page {
     let level = s.levels.reliability.number;
     let shown = || s.troubles.iter().take(SHOWN_MAX);
     let (notes, alarms): (Vec<_>, Vec<_>) = shown().partition(|t| t.severity == Severity::Info);
@@ -53,7 +53,7 @@ fn page(v: &Visit, s: &Safety) -> Page {
     Page::new(MenuEntry::Home, say!(v, "Safety"), body)
 }
 
-fn ladder(v: &Visit, which: RatingKind, current: u8) -> Markup {
+fn ladder(v: &PageRequest, which: RatingKind, current: u8) -> Markup {
     let (title, letter) = match which {
         RatingKind::Reliability => (say!(v, "Safety rating: what you could lose"), 'R'),
         RatingKind::Availability => (say!(v, "Availability rating: what works now"), 'A'),

@@ -33,7 +33,7 @@ use zoneward_ops::bucket_store::{DiskView, StoreDiskState, StoreView};
 use zoneward_ops::text::units::bytes;
 
 use self::states::SetupStatus;
-use super::{MenuEntry, Page, PageResult, Visit};
+use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::widgets::parts::{StatusColor, back, choice, heading, name, named, state};
 
 #[cfg(test)]
@@ -60,12 +60,12 @@ pub fn configure(config: &mut ServiceConfig) {
 }
 
 #[get("/setup")]
-async fn show(api: Data<Api>, v: Visit) -> PageResult {
+async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &queries::setup::setup(&api).await?)).await
 }
 
 /// The link from a page of one entry to the lists.
-fn up(v: &Visit) -> Markup {
+fn up(v: &PageRequest) -> Markup {
     back(v, "setup", say!(v, "Setup"))
 }
 
@@ -76,7 +76,7 @@ struct Row {
     standing: SetupStatus,
 }
 
-fn page(v: &Visit, setup: &Setup) -> Page {
+fn page(v: &PageRequest, setup: &Setup) -> Page {
     let sources = sources(v, setup);
     let targets = targets(v, setup);
     let devices = devices(v, setup);
@@ -142,7 +142,7 @@ fn page(v: &Visit, setup: &Setup) -> Page {
 }
 
 /// `id` is also the folder of the entries' pages.
-fn list(v: &Visit, id: &str, [title, add]: [String; 2], advice: Option<String>, mut rows: Vec<Row>) -> Markup {
+fn list(v: &PageRequest, id: &str, [title, add]: [String; 2], advice: Option<String>, mut rows: Vec<Row>) -> Markup {
     rows.sort_by_key(|row| row.standing.rank());
     let new = v.to(format!("{id}/new"));
     html! {
@@ -158,7 +158,7 @@ fn list(v: &Visit, id: &str, [title, add]: [String; 2], advice: Option<String>, 
     }
 }
 
-fn table(v: &Visit, rows: &[Row]) -> Markup {
+fn table(v: &PageRequest, rows: &[Row]) -> Markup {
     html! {
         table.entries { tbody { @for row in rows { tr {
             th scope="row" { a href=(v.to(&row.page)) { (name(&row.name)) } span.hush { (row.note) } }
@@ -167,16 +167,16 @@ fn table(v: &Visit, rows: &[Row]) -> Markup {
     }
 }
 
-fn sources(v: &Visit, setup: &Setup) -> Vec<Row> {
+fn sources(v: &PageRequest, setup: &Setup) -> Vec<Row> {
     setup.sources.iter().map(|s| source_row(v, setup, s)).collect()
 }
 
-fn source_row(v: &Visit, setup: &Setup, s: &zoneward_http::api::views::SourceView) -> Row {
+fn source_row(v: &PageRequest, setup: &Setup, s: &zoneward_http::api::views::SourceView) -> Row {
     let note = html! { (source::devices(v, s)) @if let Some(n) = s.bytes { " · " (bytes(n)) } };
     Row { page: format!("sources/{}", s.id), name: s.path.clone(), note, standing: states::source(v, setup, s) }
 }
 
-fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
+fn targets(v: &PageRequest, setup: &Setup) -> Vec<Row> {
     let row = |t: &zoneward_http::api::views::TargetView| Row {
         page: format!("targets/{}", t.id),
         name: t.name.clone(),
@@ -186,7 +186,7 @@ fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
     setup.targets.iter().map(row).collect()
 }
 
-fn devices(v: &Visit, setup: &Setup) -> Vec<Row> {
+fn devices(v: &PageRequest, setup: &Setup) -> Vec<Row> {
     let row = |n: &zoneward_http::api::views::NodeView| {
         let sources = v.many(device::sources(setup, n).count() as u64, "source", "sources");
         let note = html! { @if n.this { (say!(v, "This node")) " · " } (sources) };

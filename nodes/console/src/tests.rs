@@ -12,7 +12,7 @@ use zoneward_http::api::queries::top::TopBar;
 use zoneward_http::console_auth::people::PersonRole;
 use zoneward_ops::i18n::Lang;
 
-use super::{Visit, examples};
+use super::{PageRequest, examples};
 use crate::access::rights;
 use crate::widgets::{assets, frame};
 
@@ -24,8 +24,8 @@ pub fn hours_ago(hours: f64) -> String {
     zoneward_ops::text::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
 }
 
-pub fn visit(lang: Lang) -> Visit {
-    Visit {
+pub fn visit(lang: Lang) -> PageRequest {
+    PageRequest {
         lang,
         now_ms: NOW_MS,
         time_zone: jiff::tz::TimeZone::UTC,
@@ -47,7 +47,7 @@ fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
                 Some("viewer") => PersonRole::Viewer,
                 _ => PersonRole::Owner,
             };
-            let v = Visit { role, ..visit(lang) };
+            let v = PageRequest { role, ..visit(lang) };
             let name = format!("{}.{}.html", example.name, lang.code());
             let page = (example.draw)(&v);
             let level = match example.name {

@@ -24,7 +24,7 @@ pub const LANG_COOKIE: &str = "zoneward-lang";
 
 /// Everything about a request that a page is drawn by.
 #[derive(Clone, Debug)]
-pub struct Visit {
+pub struct PageRequest {
     pub lang: Lang,
     /// The time of the request. Pages read no clock.
     pub now_ms: u64,
@@ -41,7 +41,7 @@ pub struct Visit {
     pub role: PersonRole,
 }
 
-impl Visit {
+impl PageRequest {
     pub fn of(req: &HttpRequest) -> Self {
         let pairs = || req.query_string().split('&');
         let others = pairs().filter(|pair| !["", "auto"].contains(pair) && !pair.starts_with("lang="));
@@ -92,7 +92,7 @@ impl Visit {
     }
 }
 
-impl FromRequest for Visit {
+impl FromRequest for PageRequest {
     type Error = Infallible;
     type Future = Ready<Result<Self, Infallible>>;
 
@@ -139,9 +139,9 @@ mod tests {
 
     use super::*;
 
-    fn visit(uri: &str, headers: &[(&'static str, &'static str)]) -> Visit {
+    fn visit(uri: &str, headers: &[(&'static str, &'static str)]) -> PageRequest {
         let with = headers.iter().fold(TestRequest::with_uri(uri), |req, header| req.append_header(*header));
-        Visit::of(&with.to_http_request())
+        PageRequest::of(&with.to_http_request())
     }
 
     #[test]

@@ -19,7 +19,7 @@ use zoneward_actors::roles::scheduler::backup_queue::fit_of;
 use zoneward_base::message::Text;
 use zoneward_model::RefusalCode;
 use zoneward_model::commands::Command;
-use zoneward_model::planning::backup_queue::DeviceFitness;
+use zoneward_model::planning::backup_queue::NodeReadiness;
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::errors::ZoneError;
@@ -76,7 +76,7 @@ fn removed() -> Failure {
 }
 
 /// Decides by the reports whether a node can back up now. One that was silent for `off_ms` is offline.
-fn seen(state: &State, reports: &BTreeMap<NodeId, NodeReport>, off_ms: u64) -> impl Fn(NodeId) -> DeviceFitness {
+fn seen(state: &State, reports: &BTreeMap<NodeId, NodeReport>, off_ms: u64) -> impl Fn(NodeId) -> NodeReadiness {
     move |id| fit_of(state, reports, id, off_ms)
 }
 

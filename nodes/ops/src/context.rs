@@ -14,7 +14,7 @@ use zoneward_model::planning::gate::{AwaitedWork, WorkRequest};
 use zoneward_model::records::State;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::allowlist::Consent;
 use zoneward_zone::state::dry_run::DryRunDepth;
 use zoneward_zone::{Authority, Zone};
@@ -37,7 +37,7 @@ pub enum Caller {
 
 impl Caller {
     /// Whether a source that the caller names counts as entered on this node.
-    pub fn is_of_this_device(self, consent: Consent<'_>) -> Result<bool, HomeError> {
+    pub fn is_of_this_device(self, consent: Consent<'_>) -> Result<bool, StateDirError> {
         match self {
             Self::Typed | Self::Browser => Ok(true),
             Self::Token(hash) => hash.map_or(Ok(false), |hash| consent.is_own_token(hash)),

@@ -27,7 +27,7 @@ use zoneward_model::sources::mirrors::{MirrorChange, MirrorFolder};
 use zoneward_restore::mirror::MirrorError;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::RestoreProgress;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::util::log::chain;
 
 pub use self::moves::{MovedSource, Takeover, switch, takeover};
@@ -60,7 +60,7 @@ impl MirrorObserver<'_> {
     }
 
     /// Waits for a lock. The daemon or another command holds it only while it works.
-    fn lock<T>(&self, take: impl Fn() -> Result<Option<T>, HomeError>) -> Result<T, Failure> {
+    fn lock<T>(&self, take: impl Fn() -> Result<Option<T>, StateDirError>) -> Result<T, Failure> {
         let mut looks = 0u64;
         loop {
             if let Some(taken) = take()? {

@@ -11,7 +11,7 @@ use zoneward_actors::roles::scheduler::calendar::{self, ScheduleStatus};
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::limits::NAME_LEN_MAX;
-use zoneward_model::planning::backup_queue::{DeviceFitness, OFF_MS};
+use zoneward_model::planning::backup_queue::{NodeReadiness, OFF_MS};
 use zoneward_model::records::policy::{DailyWindow, Schedule};
 use zoneward_model::records::{CheckpointKind, MemberState, Source, State};
 use zoneward_model::sources::workloads::DrillSchedule;
@@ -237,7 +237,7 @@ fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<Text> {
 pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> BTreeMap<String, ScheduleStatus> {
     let loads = match reports {
         Some(reports) => {
-            let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == DeviceFitness::Able);
+            let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == NodeReadiness::Able);
             able.map(|(id, r)| (*id, r.machine_load)).collect()
         }
         None => state.nodes.keys().map(|id| (*id, Default::default())).collect(),

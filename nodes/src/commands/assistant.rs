@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use zoneward_base::message::Text;
 use zoneward_console::assistant as pages;
 use zoneward_console::assistant::server::AssistantServer;
-use zoneward_console::assistant::{Computer, Fields, Visit, encoded, own_page, respond};
+use zoneward_console::assistant::{Computer, Fields, PageRequest, encoded, own_page, respond};
 use zoneward_http::api::queries::folders::user_homes;
 use zoneward_http::api::{self, Problem};
 use zoneward_http::console_auth::link;
@@ -197,7 +197,7 @@ fn begin(
 }
 
 #[get("/")]
-async fn start(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn start(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     if desk.is_busy() {
         return Ok(v.redirect(desk.computers.page().or(desk.rest.page()).unwrap_or("return")));
     }
@@ -222,7 +222,7 @@ async fn console(desk: Data<AssistantDesk>, fields: Fields) -> AssistantResponse
 }
 
 #[post("/close")]
-async fn close(desk: Data<AssistantDesk>, v: Visit) -> HttpResponse {
+async fn close(desk: Data<AssistantDesk>, v: PageRequest) -> HttpResponse {
     desk.is_closed.store(true, Ordering::SeqCst);
     respond(&v, pages::closed(&v))
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_base::message::Text;
-use zoneward_model::planning::backup_queue::{DeviceFitness, WaitReason, hindrance};
+use zoneward_model::planning::backup_queue::{NodeReadiness, WaitReason, hindrance};
 use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState, State};
 use zoneward_ops::OpOutcome;
 use zoneward_ops::backups::{self, WaitingSources};
@@ -42,7 +42,7 @@ fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
 }
 
 /// The sources that a command line names.
-struct Chosen {
+struct SelectedSources {
     sources: Vec<SourceId>,
     /// Paths that are not there: the others are backed up.
     missing: Vec<Failure>,
@@ -62,7 +62,7 @@ fn chosen_sources(
     zone: &mut Zone,
     a: &BackupArgs,
     remembered: &mut Vec<ChangedSource>,
-) -> Result<Chosen, Failure> {
+) -> Result<SelectedSources, Failure> {
     let rules = rules(a)?;
     let driver = driver::of_backup(g, zone, a);
     let mut ids = Vec::new();
@@ -96,7 +96,7 @@ fn chosen_sources(
         ids = backups::all_sources(state);
         let can_read = |id: &SourceId| state.sources.get(id).is_some_and(|s| driver.can_read(zone, s));
         for s in ids.iter().filter(|id| !can_read(id) && !zone.is_offline()).filter_map(|id| state.sources.get(id)) {
-            let (device, how) = hindrance(state, s, &|_| DeviceFitness::Unasked).unwrap_or((None, WaitReason::Unasked));
+            let (device, how) = hindrance(state, s, &|_| NodeReadiness::Unasked).unwrap_or((None, WaitReason::Unasked));
             WaitingSources::add(&mut waiting, state, device, how, s);
         }
         ids.retain(can_read);
@@ -127,7 +127,7 @@ fn chosen_sources(
     }
     let companions = companions::of(zone.state(), &ids);
     ids.extend(companions.into_iter().filter(|s| driver.can_read(zone, s)).map(|s| s.id));
-    Ok(Chosen { sources: ids, missing, waiting })
+    Ok(SelectedSources { sources: ids, missing, waiting })
 }
 
 pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
@@ -178,22 +178,23 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     // Any other running checkpoint is somebody else's.
     let interrupted = driver.interrupted(&zone);
     let mut asked = Vec::new();
-    let done = chosen_sources(g, &mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
-        for f in &missing {
-            out.warn(t!("{}: continuing with the other paths", f.what));
-        }
-        let _input = stdin::offer(&zone, a, &sources, &interrupted)?;
-        asked.clone_from(&sources);
-        let request = BackupRequest {
-            sources,
-            kind,
-            dry_run: a.dry_run,
-            allow_empty: a.allow_empty,
-            allow_older_home: a.allow_older_home,
-            threads: threads(),
-        };
-        in_rounds(g, out, &mut zone, a, request, missing, waiting)
-    });
+    let done =
+        chosen_sources(g, &mut zone, a, &mut remembered).and_then(|SelectedSources { sources, missing, waiting }| {
+            for f in &missing {
+                out.warn(t!("{}: continuing with the other paths", f.what));
+            }
+            let _input = stdin::offer(&zone, a, &sources, &interrupted)?;
+            asked.clone_from(&sources);
+            let request = BackupRequest {
+                sources,
+                kind,
+                dry_run: a.dry_run,
+                allow_empty: a.allow_empty,
+                allow_older_home: a.allow_older_home,
+                threads: threads(),
+            };
+            in_rounds(g, out, &mut zone, a, request, missing, waiting)
+        });
     // If a path was named twice, its first entry has the original settings and must be put back last.
     remembered.reverse();
     let typed = a.rules.any();

@@ -2,7 +2,7 @@
 
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_sources::{Cleaning, CleaningDepth, clean_up};
-use zoneward_zone::home::{HomeError, StateDir};
+use zoneward_zone::home::{StateDir, StateDirError};
 use zoneward_zone::util::log::chain;
 
 use crate::cli::GlobalArgs;
@@ -10,7 +10,7 @@ use crate::cli::GlobalArgs;
 pub fn tidy(g: &GlobalArgs) -> Result<i32, Failure> {
     let failures = match StateDir::open(&super::home(g)?) {
         // The holder of the state directory did this when it started.
-        Err(HomeError::Busy { .. } | HomeError::NoZone(_)) => Vec::new(),
+        Err(StateDirError::Busy { .. } | StateDirError::NoZone(_)) => Vec::new(),
         home => clean_up(Cleaning { home: home?.dir(), here: None, depth: CleaningDepth::Whole }),
     };
     for e in &failures {

@@ -189,11 +189,11 @@ impl DaemonClient {
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
         let client = Self { dir: dir.to_owned(), timeouts: None, last_state: Arc::default() };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
-        let knock = || {
+        let bootstrap_request = || {
             let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
             socket.connect(&SockAddr::unix(super::socket::short(&folder))?)
         };
-        match knock() {
+        match bootstrap_request() {
             Err(e) if !is_full(&e) => Err(ClientError::NoDaemon(dir.to_owned())),
             _ => Ok(client),
         }
@@ -461,7 +461,7 @@ impl DaemonClient {
     /// The state directory as a guest of its daemon, and who keeps its state.
     pub fn authority(&self) -> Result<(Arc<StateDir>, Arc<dyn Authority>), ClientError> {
         let state = self.state(None)?.ok_or(ClientError::Answer)?;
-        let authority = Guest { client: self.clone(), state: Mutex::new(Arc::new(state)) };
+        let authority = DaemonAuthority { client: self.clone(), state: Mutex::new(Arc::new(state)) };
         Ok((Arc::new(StateDir::guest(&self.dir)), Arc::new(authority)))
     }
 }
@@ -476,12 +476,12 @@ fn unknown(why: &Text) -> ZoneError {
 }
 
 /// State access through the daemon.
-struct Guest {
+struct DaemonAuthority {
     client: DaemonClient,
     state: Mutex<Arc<State>>,
 }
 
-impl Guest {
+impl DaemonAuthority {
     fn put(&self, state: State) -> Arc<State> {
         let mut kept = self.state.lock();
         if state.revision >= kept.revision {
@@ -491,7 +491,7 @@ impl Guest {
     }
 }
 
-impl Authority for Guest {
+impl Authority for DaemonAuthority {
     fn ways(&self) -> Option<Arc<dyn Lenders>> {
         Some(Arc::new(self.client.clone()))
     }

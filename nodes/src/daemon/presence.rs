@@ -9,7 +9,7 @@ use std::path::Path;
 
 use zoneward_actors::node::resync::{self, ResyncWait};
 use zoneward_sectors::fsx::{self, LockedFile};
-use zoneward_zone::home::{HomeError, files};
+use zoneward_zone::home::{StateDirError, files};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::dropped;
 
@@ -25,14 +25,14 @@ const SERVICE: &str = "service";
 const RUNNING: &str = "running";
 
 /// The lock, held by `up`.
-pub struct Presence(LockedFile);
+pub struct DaemonLock(LockedFile);
 
-impl Presence {
-    pub fn take(dir: &Path) -> Result<Self, HomeError> {
+impl DaemonLock {
+    pub fn take(dir: &Path) -> Result<Self, StateDirError> {
         let path = files::UP_LOCK.path(dir);
-        let failed = |source| HomeError::Io { what: "lock", path: path.clone(), source };
+        let failed = |source| StateDirError::Io { what: "lock", path: path.clone(), source };
         let file = fsx::open_rw(&path, 0o600).and_then(LockedFile::take).map_err(failed)?;
-        file.map(Self).ok_or_else(|| HomeError::Busy { home: dir.to_owned(), pid: String::new() })
+        file.map(Self).ok_or_else(|| StateDirError::Busy { home: dir.to_owned(), pid: String::new() })
     }
 
     /// Notes whether a service manager would start the daemon again after a crash.

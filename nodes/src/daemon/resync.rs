@@ -11,7 +11,7 @@ use zoneward_base::message::Text;
 use zoneward_consensus::store::{Store, StoreError};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, StateDir};
+use zoneward_zone::home::{StateDir, StateDirError};
 use zoneward_zone::util::log::chain;
 
 use super::notify;
@@ -43,9 +43,11 @@ pub(crate) fn refuse_while_noted(dir: &Path) -> Result<(), Failure> {
 
 pub(crate) fn explain(dir: &Path, e: ZoneError) -> Failure {
     let is_damaged = matches!(e, ZoneError::Store(StoreError::Damaged(_)));
-    let is_gone = matches!(e, ZoneError::Unfinished | ZoneError::Home(HomeError::NoZone(_)));
+    let is_gone = matches!(e, ZoneError::Unfinished | ZoneError::Home(StateDirError::NoZone(_)));
     match resync::waits(dir) {
-        Some(waits) if is_damaged || is_gone || matches!(e, ZoneError::Home(HomeError::Busy { .. })) => failure(&waits),
+        Some(waits) if is_damaged || is_gone || matches!(e, ZoneError::Home(StateDirError::Busy { .. })) => {
+            failure(&waits)
+        }
         _ if is_damaged && KnownZone::read(dir).is_some() => Failure::new(table::STATE_DAMAGED, chain(&e)).help(START),
         _ if is_gone && KnownZone::kept(dir).is_some() => failure(&ResyncWait::Begun),
         _ => e.into(),

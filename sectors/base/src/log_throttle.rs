@@ -14,10 +14,10 @@ const SUBJECTS_MAX: usize = 1_000;
 
 /// Remembers what was logged. It has no clock: callers pass the time, ms.
 #[derive(Debug, Default)]
-pub struct LogThrottle(Mutex<BTreeMap<u64, Said>>);
+pub struct LogThrottle(Mutex<BTreeMap<u64, ThrottleEntry>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Said {
+struct ThrottleEntry {
     what: u64,
     /// When the first of `lines` was said.
     since_ms: u64,
@@ -48,8 +48,8 @@ impl LogThrottle {
         let what = hash(what);
         let mut all = self.0.lock();
         // A clock that was set back must not mute a subject for years.
-        let is_old = |s: &Said| s.since_ms.abs_diff(now_ms) >= AGAIN_MS;
-        let new = Said { what, since_ms: now_ms, lines: 1, held: 0 };
+        let is_old = |s: &ThrottleEntry| s.since_ms.abs_diff(now_ms) >= AGAIN_MS;
+        let new = ThrottleEntry { what, since_ms: now_ms, lines: 1, held: 0 };
         if !all.contains_key(&subject) && all.len() >= SUBJECTS_MAX {
             all.retain(|_, s| !is_old(s));
             if all.len() >= SUBJECTS_MAX {
@@ -67,7 +67,7 @@ impl LogThrottle {
         if is_old(said) {
             *said = new;
         } else if said.what != what && said.lines < LINES_MAX {
-            *said = Said { what, lines: said.lines + 1, held: 0, ..*said };
+            *said = ThrottleEntry { what, lines: said.lines + 1, held: 0, ..*said };
         } else {
             said.held += 1;
             return None;

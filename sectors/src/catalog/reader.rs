@@ -74,7 +74,7 @@ impl CatalogLine {
 /// The first line of a part.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct First {
+struct PartHeader {
     catalog: u32,
     source: SourceId,
     layer: LayerId,
@@ -234,7 +234,7 @@ impl<'a> PartReader<'a> {
         if !reader.fill()? {
             return Err(CatalogError::Damaged { line: 1, what: "the part is empty" });
         }
-        let first: First = serde_json::from_slice(&reader.buf).map_err(|e| reader.json(&e))?;
+        let first: PartHeader = serde_json::from_slice(&reader.buf).map_err(|e| reader.json(&e))?;
         if first.catalog != 1 {
             return Err(CatalogError::Damaged { line: 1, what: "unknown version of the catalog" });
         }

@@ -183,7 +183,7 @@ impl Extractor<'_> {
     }
 
     /// Creates a directory above the restored entries. An existing one is left exactly as it is. Without
-    /// `AsideFolders`, any other entry there is neither followed nor removed.
+    /// `DisplacedFolders`, any other entry there is neither followed nor removed.
     pub fn make_parent(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         if path.is_empty() {
             return Ok(());

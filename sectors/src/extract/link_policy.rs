@@ -24,7 +24,7 @@ use crate::path_display::show_path;
 const LINKS_MAX: usize = 40;
 
 /// Knows which paths of this machine belong to stored entries, whether or not this restore includes them.
-pub trait Claims: Send + Sync {
+pub trait StoredPathLookup: Send + Sync {
     /// Whether no stored entry belongs at or below `path`, and no stored file above it. All paths are canonical.
     ///
     /// `link`: `path` is a symlink with this target, and an identical stored one is no obstacle. `from`: the names of
@@ -190,7 +190,7 @@ impl FollowedLinks {
 /// The links that one restore follows, in all of its roots.
 #[derive(Default)]
 pub struct LinkPolicy {
-    claims: Option<Box<dyn Claims>>,
+    claims: Option<Box<dyn StoredPathLookup>>,
     now: RwLock<FollowedLinks>,
 }
 
@@ -201,7 +201,7 @@ impl std::fmt::Debug for LinkPolicy {
 }
 
 impl LinkPolicy {
-    pub fn new(claims: impl Claims + 'static) -> Self {
+    pub fn new(claims: impl StoredPathLookup + 'static) -> Self {
         Self { claims: Some(Box::new(claims)), now: RwLock::default() }
     }
 

@@ -301,7 +301,7 @@ impl Extractor<'_> {
     }
 
     /// Deletes the entry that is in the way. A directory with content is put aside instead, or stays if the root has no
-    /// `AsideFolders`.
+    /// `DisplacedFolders`.
     pub(super) fn clear(&mut self, dir: &Rc<ExtractDir>, name: &[u8], path: &[u8]) -> Result<(), ExtractError> {
         let what = "remove the previous item";
         gate(FileCall::Remove).map_err(ExtractError::of(what))?;

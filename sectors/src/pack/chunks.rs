@@ -7,7 +7,7 @@
 
 use std::mem::take;
 
-use super::tracking::{BlockTracking, HashUse};
+use super::tracking::{BlockHashMode, BlockTracking};
 use super::unit::{BufferedChunk, HERE, MEMBER_HEAD_LEN, PackUnit, UnitEvent};
 use super::work::{LargeFile, PackWorker, PiecePart, StoreMode};
 use super::{PackContext, PackError};
@@ -177,7 +177,7 @@ impl PackWorker<'_> {
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
         // The next dump or recovery point looks up its short chunks, so the index must list them.
-        if mode == StoreMode::Stream || self.shared.settings.hashing != HashUse::Kept {
+        if mode == StoreMode::Stream || self.shared.settings.hashing != BlockHashMode::Kept {
             for unit in &mut units {
                 unit.is_patches = false;
             }

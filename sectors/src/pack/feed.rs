@@ -18,7 +18,7 @@ use super::patch::Patcher;
 use super::prefetch::{DiskFetcher, PrefetchedChanges};
 use super::spans::{DataSpan, DataSpans, split};
 use super::stream::StreamOrigin;
-use super::tracking::{BlockTracking, HashUse, is_written_in_place};
+use super::tracking::{BlockHashMode, BlockTracking, is_written_in_place};
 use super::work::{LargeEnd, LargeFile, PieceBody, StoreMode, is_too_deep};
 use super::{CloneUse, PackContext, PackError, PackTask};
 use crate::catalog::CatalogError;
@@ -29,7 +29,7 @@ use crate::page_cache::DropBehind;
 use crate::ransomware::content_profile::{ProfileReader, judged_name};
 use crate::scan::database;
 use crate::scan::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
-use crate::scan::walk::{InUse, OpenedFile, ScannedEntry};
+use crate::scan::walk::{OpenedFile, ScannedEntry, SqliteRole};
 use crate::tree::attrs;
 use crate::tree::entry::{EntryKind, Meta, Xattrs};
 
@@ -125,7 +125,7 @@ impl Feed<'_> {
         match change {
             // The worker reports it as unreadable.
             EntryChange::Put(seen) if is_too_deep(self.task, &seen) => self.small(EntryChange::Put(seen)),
-            EntryChange::Put(seen) if seen.in_use == Some(InUse::Log) => self.log(seen),
+            EntryChange::Put(seen) if seen.in_use == Some(SqliteRole::Log) => self.log(seen),
             EntryChange::Put(seen) if seen.in_use.is_some() => self.large(seen),
             EntryChange::Made(GeneratedEntry { path, meta, content: Some(content) }) => {
                 self.flush()?;
@@ -383,7 +383,7 @@ fn plan_patches<'a>(
     let former = seen.former.as_deref();
     let former_mark = former.map(|former| former.extents.mark());
     let hashes = former_mark.and_then(|mark| BlockHashes::open(dir, mark));
-    let tracking = if hashing != HashUse::Kept {
+    let tracking = if hashing != BlockHashMode::Kept {
         BlockTracking::Never
     } else if hashes.is_some() || is_written_in_place(&seen.path, file, has_holes) {
         BlockTracking::Always

@@ -8,7 +8,7 @@ use std::fs::File;
 use super::{PackContext, PackTask};
 use crate::limits::SMALL_FILE_MAX;
 use crate::scan::database::{self, NoDatabaseCopy};
-use crate::scan::walk::{InUse, ScannedEntry};
+use crate::scan::walk::{ScannedEntry, SqliteRole};
 use crate::tree::attrs;
 use crate::tree::entry::{Meta, Stamp};
 
@@ -52,7 +52,7 @@ impl PackTask {
             CloneUse::WhenWritten if is_worth_a_clone && crate::system::reflink::may_support(file) => seen.image(file),
             CloneUse::WhenWritten | CloneUse::Never => None,
         };
-        let has_active_log = seen.in_use == Some(InUse::Database);
+        let has_active_log = seen.in_use == Some(SqliteRole::Database);
         let is_database_in_use = has_active_log || (may_be_written && database::is_one(file).unwrap_or(false));
         let databases = match &self.databases {
             Some(databases) if is_database_in_use => databases,

@@ -20,7 +20,7 @@ use crossbeam_channel::{Receiver, Sender};
 
 use super::index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts};
 use super::links::LinkHolders;
-use super::tracking::{HashTracker, HashUse};
+use super::tracking::{BlockHashMode, HashTracker};
 use super::unit::{BufferedChunk, HERE, PackUnit, UnitEvent, UnitFrame};
 use super::work::{DonePiece, LargeFile};
 use super::{PackBounds, PackContext, PackError, PackReport, PackSettings, PackTask, PlacedPart, SectorSupply};
@@ -75,12 +75,12 @@ struct CurrentTask {
     /// A whole member is under way: the sector must not end.
     inside: bool,
     /// The paths that could not be read.
-    failed: HashMap<Vec<u8>, UnreadFate>,
+    failed: HashMap<Vec<u8>, UnreadPathAction>,
 }
 
 /// The new layer's line for a path that could not be read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum UnreadFate {
+enum UnreadPathAction {
     /// The base's entry was written again.
     Rewritten,
     /// The new layer has no line for it.
@@ -138,7 +138,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
             open.writer.set_jobs(Some(jobs.clone()));
             open.holders = LinkHolders::default();
         }
-        let hashes_dir = if shared.settings.hashing == HashUse::Kept { shared.blocks.clone() } else { None };
+        let hashes_dir = if shared.settings.hashing == BlockHashMode::Kept { shared.blocks.clone() } else { None };
         self.current = Some(CurrentTask {
             source: task.source,
             layer: task.layer,

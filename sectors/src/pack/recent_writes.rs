@@ -28,7 +28,7 @@ const MANY: u32 = 8192;
 const WAITS_MS: u64 = 600_000;
 
 /// Tracks which files of a source may have dirty pages.
-pub(super) struct FreshFiles {
+pub(super) struct DirtyPageTracker {
     /// Files that did not change since then have none.
     since: Stamp,
     /// The source is a snapshot.
@@ -43,7 +43,7 @@ pub(super) struct FreshFiles {
     busy: AtomicBool,
 }
 
-impl FreshFiles {
+impl DirtyPageTracker {
     pub fn new(since: Stamp, still: bool) -> Self {
         Self {
             since,
@@ -170,14 +170,14 @@ mod tests {
             })
             .collect();
         let marked =
-            |fresh: &FreshFiles| files.iter().map(|f| fresh.meta_of(f, 7, false).unwrap().1).collect::<Vec<_>>();
-        let fresh = FreshFiles::new(ages, false);
+            |fresh: &DirtyPageTracker| files.iter().map(|f| fresh.meta_of(f, 7, false).unwrap().1).collect::<Vec<_>>();
+        let fresh = DirtyPageTracker::new(ages, false);
         let all = marked(&fresh);
         assert!(!all[..SINGLE_MAX as usize].contains(&true));
         let whole = fresh.whole.load(Ordering::SeqCst) == 7;
         assert!(all[SINGLE_MAX as usize..].iter().all(|m| *m != whole), "all others are marked, or none is");
-        assert!(!marked(&FreshFiles::new(now, false)).contains(&true), "they are older");
-        let still = FreshFiles::new(ages, true);
+        assert!(!marked(&DirtyPageTracker::new(now, false)).contains(&true), "they are older");
+        let still = DirtyPageTracker::new(ages, true);
         assert!(!marked(&still).contains(&true) && still.single.load(Ordering::SeqCst) == 0);
     }
 

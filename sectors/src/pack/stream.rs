@@ -17,7 +17,7 @@ use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
 use crate::dedup::chunk::ChunkSizes;
 use crate::format::frames::FrameWriter;
 use crate::ransomware::content_profile::{ProfileReader, is_named_in_place};
-use crate::scan::diff::UnsteadyContent;
+use crate::scan::diff::ChangedDuringRead;
 use crate::scan::walk::FallbackEntry;
 use crate::tree::entry::{Meta, Xattrs};
 
@@ -35,11 +35,11 @@ fn is_packed(beginning: &[u8]) -> bool {
     matches!(beginning.get(READ_LEN..2 * READ_LEN).map(is_worth), Some(Ok(false)))
 }
 
-/// How a stream ended. The error [`UnsteadyContent`] is no failure: the content is complete, but changed while it was
+/// How a stream ended. The error [`ChangedDuringRead`] is no failure: the content is complete, but changed while it was
 /// read.
 fn end_of_stream(error: Option<io::Error>) -> LargeEnd {
     let unsteady = match error.as_ref().and_then(io::Error::get_ref) {
-        Some(cause) => cause.is::<UnsteadyContent>(),
+        Some(cause) => cause.is::<ChangedDuringRead>(),
         None => false,
     };
     let error = if unsteady { None } else { error };

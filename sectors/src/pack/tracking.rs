@@ -15,7 +15,7 @@ use crate::tree::extents::Extents;
 
 /// The use that a packer makes of block hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HashUse {
+pub enum BlockHashMode {
     /// A backup reads the hashes of the last one, and writes its own.
     Kept,
     /// A recovery point reads its base's, and writes none. The index lists its patches, because the next one is

@@ -47,14 +47,14 @@ pub struct DryRunFindings {
 }
 
 /// A directory on the current path that does not exist yet, and so decides the action for all below it.
-enum Below {
+enum MissingAncestor {
     /// The existing entry is replaced, so everything below it is new.
     New(Vec<u8>),
     /// Nothing can be made below it, and why.
     Closed(Vec<u8>, &'static str),
 }
 
-impl Below {
+impl MissingAncestor {
     fn dir(&self) -> &[u8] {
         let (Self::New(dir) | Self::Closed(dir, _)) = self;
         dir
@@ -64,7 +64,7 @@ impl Below {
 struct DryRun<'a> {
     judge: EntryComparer<'a>,
     extractor: Extractor<'a>,
-    below: Option<Below>,
+    below: Option<MissingAncestor>,
     /// The actions for entries with hard links, by path in the root.
     holders: HashMap<Vec<u8>, Holder>,
     around: DryRunFindings,
@@ -186,7 +186,7 @@ impl DryRun<'_> {
                 && let Err(e) = self.extractor.may_make_parent(dir)
             {
                 // A restore adds no permissions to the existing folders above a source.
-                self.below = Some(Below::Closed(dir.to_vec(), NOT_MADE));
+                self.below = Some(MissingAncestor::Closed(dir.to_vec(), NOT_MADE));
                 self.around.above.push((dir.to_vec(), PlannedAction::Cannot(Text::of(&e))));
             }
             if self.below.is_some() {
@@ -196,7 +196,7 @@ impl DryRun<'_> {
     }
 
     fn is_new(&self, dir: &[u8]) -> bool {
-        matches!(&self.below, Some(Below::New(new)) if new == dir)
+        matches!(&self.below, Some(MissingAncestor::New(new)) if new == dir)
     }
 
     /// Judges a parent folder without its own entry. Returns an action only if something blocks it.
@@ -219,7 +219,7 @@ impl DryRun<'_> {
         {
             self.below = None;
         }
-        if let Some(Below::Closed(_, why)) = &self.below {
+        if let Some(MissingAncestor::Closed(_, why)) = &self.below {
             return PlannedAction::Cannot((*why).into());
         }
         let is_new = self.below.is_some();
@@ -297,15 +297,17 @@ impl DryRun<'_> {
             Ok(FolderPresence::Other(None)) => DestinationState::Other { stored: false },
             Ok(FolderPresence::Other(Some(now))) => DestinationState::Other { stored: root.is_stored(at, &now) },
             Err(e) => {
-                self.below = Some(Below::Closed(at.to_vec(), NOT_MADE));
+                self.below = Some(MissingAncestor::Closed(at.to_vec(), NOT_MADE));
                 return PlannedAction::Cannot(Text::of(&e));
             }
         };
         let planned_action = self.action_of(existing, at);
         self.below = Some(match planned_action {
-            PlannedAction::Stays => Below::Closed(at.to_vec(), "a parent path is not a directory, and will be kept"),
-            PlannedAction::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
-            _ => Below::New(at.to_vec()),
+            PlannedAction::Stays => {
+                MissingAncestor::Closed(at.to_vec(), "a parent path is not a directory, and will be kept")
+            }
+            PlannedAction::Cannot(_) => MissingAncestor::Closed(at.to_vec(), NOT_MADE),
+            _ => MissingAncestor::New(at.to_vec()),
         });
         planned_action
     }

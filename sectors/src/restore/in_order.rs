@@ -42,7 +42,7 @@ const SECTORS_AT_ONCE: usize = 8;
 type ReadWindow = (Vec<Vec<u8>>, Option<NoReadableCopy>, ReadBuffers);
 
 /// The pieces of a file. Each extent is compared with its fingerprint before it is handed out.
-pub struct InOrder {
+pub struct SequentialFileReader {
     source: Arc<ContentSupply>,
     /// The extents that no window has yet. The first may be the rest of a long hole.
     next: Option<io::Result<Extent>>,
@@ -106,13 +106,13 @@ impl Drop for FilePiece {
     }
 }
 
-impl std::fmt::Debug for InOrder {
+impl std::fmt::Debug for SequentialFileReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("InOrder")
     }
 }
 
-impl InOrder {
+impl SequentialFileReader {
     /// Reads about `ahead` bytes ahead at most, and caches as many for later windows. `key` is the fingerprint key.
     pub fn new(sectors: Arc<dyn OpenSectors + Send>, key: [u8; 32], extents: Extents, ahead: u64) -> Self {
         let borders = BorderCache::new(ahead as usize / SEGMENT_LEN);
@@ -215,7 +215,7 @@ fn local(why: Text) -> NoReadableCopy {
     NoReadableCopy { why, damage: false, owner_only: false }
 }
 
-impl Iterator for InOrder {
+impl Iterator for SequentialFileReader {
     type Item = Result<FilePiece, NoReadableCopy>;
 
     fn next(&mut self) -> Option<Self::Item> {

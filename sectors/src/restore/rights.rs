@@ -15,7 +15,7 @@ const SET_ID: u32 = 0o6000;
 
 /// A filter over the entries of one catalog, in its order.
 #[derive(Debug, Default)]
-pub struct WithoutRights {
+pub struct PrivilegeFilter {
     /// The user and group that get all entries, if the stored ones mean nothing here.
     owner: Option<(u32, u32)>,
     /// The paths of dropped devices that have hard links.
@@ -24,7 +24,7 @@ pub struct WithoutRights {
     pub taken: MissingPropertyGroups,
 }
 
-impl WithoutRights {
+impl PrivilegeFilter {
     /// Also gives every entry to this user and group.
     pub fn owned_by(uid: u32, gid: u32) -> Self {
         Self { owner: Some((uid, gid)), ..Self::default() }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn only_ordinary_files_folders_and_links_pass() {
-        for (mut filter, owner) in [(WithoutRights::default(), (7, 8)), (WithoutRights::owned_by(1, 2), (1, 2))] {
+        for (mut filter, owner) in [(PrivilegeFilter::default(), (7, 8)), (PrivilegeFilter::owned_by(1, 2), (1, 2))] {
             let mut all = vec![
                 entry("", EntryKind::Dir, ""),
                 entry("block", EntryKind::BlockDevice, ""),

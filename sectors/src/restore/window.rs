@@ -60,11 +60,11 @@ pub(super) struct RestoreWindow {
     owners: LogOwners,
     /// By path: entries with hard links that were not created. Carried over, because the links may come in later
     /// windows.
-    unmade: HashMap<Vec<u8>, Unmade>,
+    unmade: HashMap<Vec<u8>, UncreatedLinkTarget>,
 }
 
 /// An entry with hard links that was not created under its first name.
-enum Unmade {
+enum UncreatedLinkTarget {
     /// The destination refused this path. The next hard link may take over the content.
     Free(Box<Entry>),
     /// The hard link at this path has taken it over.
@@ -115,7 +115,7 @@ impl RestoreWindow {
     /// Records that an entry is skipped, so that its next hard link takes over the content.
     pub fn leave(&mut self, entry: Entry, at: Vec<u8>) {
         if entry.meta.nlink > 1 && self.unmade.len() < UNMADE_MAX {
-            self.unmade.insert(at, Unmade::Free(Box::new(entry)));
+            self.unmade.insert(at, UncreatedLinkTarget::Free(Box::new(entry)));
         }
     }
 
@@ -139,7 +139,7 @@ impl RestoreWindow {
 
     /// Decides how to restore a hard link, whose target may not have been created.
     fn inherit(&mut self, mut wish: WantedEntry, at: Vec<u8>, mut holder: Vec<u8>) -> LinkAction {
-        while let Some(Unmade::Under(next)) = self.unmade.get(&holder) {
+        while let Some(UncreatedLinkTarget::Under(next)) = self.unmade.get(&holder) {
             holder.clone_from(next);
         }
         // A path that has failed before takes nothing over. So not even a hostile catalog can make a chain circular.
@@ -148,9 +148,10 @@ impl RestoreWindow {
         }
         match self.unmade.get_mut(&holder) {
             None => LinkAction::Link(wish, at, holder),
-            Some(Unmade::Lost(why, cause)) => LinkAction::Lost(at, why.clone(), *cause),
+            Some(UncreatedLinkTarget::Lost(why, cause)) => LinkAction::Lost(at, why.clone(), *cause),
             Some(first) => {
-                if let Unmade::Free(it) = std::mem::replace(first, Unmade::Under(at.clone())) {
+                if let UncreatedLinkTarget::Free(it) = std::mem::replace(first, UncreatedLinkTarget::Under(at.clone()))
+                {
                     wish.entry.take_over(*it);
                 }
                 LinkAction::Takes(wish, at)
@@ -242,7 +243,7 @@ struct WindowRun<'a, 'r> {
     settings: &'a RestoreSettings,
     progress: &'a RestoreProgress,
     report: &'a SharedReport<'r>,
-    unmade: &'a Mutex<HashMap<Vec<u8>, Unmade>>,
+    unmade: &'a Mutex<HashMap<Vec<u8>, UncreatedLinkTarget>>,
 }
 
 impl WindowRun<'_, '_> {
@@ -271,8 +272,8 @@ impl WindowRun<'_, '_> {
             let mut unmade = self.unmade.lock();
             if unmade.len() < UNMADE_MAX {
                 let what = match cause {
-                    FailureCause::Destination => Unmade::Free(Box::new(entry.clone())),
-                    _ => Unmade::Lost(why.to_owned(), cause),
+                    FailureCause::Destination => UncreatedLinkTarget::Free(Box::new(entry.clone())),
+                    _ => UncreatedLinkTarget::Lost(why.to_owned(), cause),
                 };
                 unmade.insert(at.to_vec(), what);
             }

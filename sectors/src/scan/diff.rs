@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use zoneward_base::message::Text;
 
-pub use self::change::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry, UnsteadyContent};
+pub use self::change::{ChangedDuringRead, EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
 pub use self::counts::{DiffCounts, DropReason, DroppedFiles, UnreadablePath, UnseenPath};
 pub use self::deleted_files::GoneFiles;
 pub use self::difference::CatalogDifference;
@@ -28,7 +28,7 @@ use crate::beneath::split;
 use crate::catalog::CatalogError;
 use crate::dedup::blocks::TRACKED_MIN;
 use crate::limits::EXTENTS_LEN_MAX;
-use crate::scan::walk::{InUse, LOOK_AT, PreviousContent, ScannedEntry, SkipReason, WalkItem};
+use crate::scan::walk::{LOOK_AT, PreviousContent, ScannedEntry, SkipReason, SqliteRole, WalkItem};
 use crate::tree::entry::{Entry, EntryKind, Meta, is_at_or_below, path_cmp};
 
 /// Returns why a stored entry that the scan did not list may still be there. `None`: it is deleted.
@@ -109,7 +109,7 @@ pub fn is_large(entry: &Entry) -> bool {
 }
 
 /// The side of a comparison that has the next path.
-enum Turn {
+enum NextSide {
     Scan,
     Base,
     Both,
@@ -332,7 +332,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
     /// Compares a scanned entry with the base's entry of the same path. `None` if the new layer needs no line for it.
     fn judge(&mut self, mut seen: ScannedEntry, base: Option<Entry>) -> Option<EntryChange> {
         seen.had_base = base.is_some();
-        if seen.in_use == Some(InUse::Log) {
+        if seen.in_use == Some(SqliteRole::Log) {
             // The copy of its database usually covers a log. Then the checkpoint neither holds nor counts it.
             seen.line = base.and_then(|stored| self.fallback_line(stored));
             return Some(EntryChange::Put(seen));
@@ -472,35 +472,35 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
     }
 
     /// `None` when both sides have ended.
-    fn turn(&mut self) -> Option<Turn> {
+    fn turn(&mut self) -> Option<NextSide> {
         let turn = match (self.walk.peek(), self.base.peek()) {
             (None, None) => return None,
-            (None, Some(_)) | (Some(WalkItem::Entry(_)), Some(Err(_))) => Turn::Base,
+            (None, Some(_)) | (Some(WalkItem::Entry(_)), Some(Err(_))) => NextSide::Base,
             (Some(WalkItem::Entry(seen)), Some(Ok(stored))) => match path_cmp(&stored.path, &seen.path) {
-                Ordering::Less => Turn::Base,
-                Ordering::Equal => Turn::Both,
-                Ordering::Greater => Turn::Scan,
+                Ordering::Less => NextSide::Base,
+                Ordering::Equal => NextSide::Both,
+                Ordering::Greater => NextSide::Scan,
             },
             // Base entries before this path are judged first: the problem must not shield them.
             (Some(WalkItem::Problem { path, .. } | WalkItem::Skipped { path, .. }), Some(Ok(stored)))
                 if path_cmp(&stored.path, path).is_lt() =>
             {
-                Turn::Base
+                NextSide::Base
             }
-            (Some(_), _) => Turn::Scan,
+            (Some(_), _) => NextSide::Scan,
         };
         Some(turn)
     }
 
     /// Consumes the next path. `None` if it causes no change.
-    fn step(&mut self, turn: Turn) -> Result<Option<EntryChange>, CatalogError> {
+    fn step(&mut self, turn: NextSide) -> Result<Option<EntryChange>, CatalogError> {
         match turn {
-            Turn::Scan => Ok(self.take_from_scan(None)),
-            Turn::Both => {
+            NextSide::Scan => Ok(self.take_from_scan(None)),
+            NextSide::Both => {
                 let stored = self.base.next().transpose()?;
                 Ok(self.take_from_scan(stored))
             }
-            Turn::Base => match self.base.next().transpose()? {
+            NextSide::Base => match self.base.next().transpose()? {
                 Some(stored) => Ok(self.base_only(stored)),
                 None => Ok(None),
             },

@@ -39,13 +39,13 @@ pub fn keys_around(path: &Path) -> Option<PathBuf> {
 
 /// Finds state directories with keys among paths in catalog order.
 #[derive(Debug, Default)]
-pub struct HomeFinder {
+pub struct StateDirFinder {
     /// Folders that hold the first mark, around what came last, and whether they hold keys.
     open: Vec<(Vec<u8>, bool)>,
     found: BTreeSet<Vec<u8>>,
 }
 
-impl HomeFinder {
+impl StateDirFinder {
     pub fn see(&mut self, path: &[u8]) {
         let (dir, name) = split(path);
         if name == MARKS[0] {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_home_is_known_by_its_files_and_its_keys_in_one_folder() {
-        let mut finder = HomeFinder::default();
+        let mut finder = StateDirFinder::default();
         let all = [
             "",
             "a",

@@ -32,7 +32,7 @@ pub use jobs::{held_back_at, mark_of};
 pub use kernel::OWN_MOUNTS;
 pub use names::NameSpill;
 pub use posix_locks::{FileClaim, OpenedFile};
-pub use scanned_entry::{FallbackEntry, InUse, PreviousContent, ScannedEntry};
+pub use scanned_entry::{FallbackEntry, PreviousContent, ScannedEntry, SqliteRole};
 pub use scope::{PathSelection, ScanScope, database_of};
 
 /// Which entries are left out: path inside the source, and whether it is a directory.

@@ -164,13 +164,13 @@ impl OwnerMapping {
 /// Maps the owners of entries to the IDs that their names have on this system.
 #[derive(Debug)]
 pub struct Renumbering {
-    users: Change,
-    groups: Change,
+    users: IdMapping,
+    groups: IdMapping,
 }
 
 /// The same for users or for groups.
 #[derive(Debug)]
-struct Change {
+struct IdMapping {
     kind: &'static str,
     stored: Numbers,
     here: Numbers,
@@ -190,7 +190,7 @@ fn is_personal(number: u32) -> bool {
     number >= PEOPLE && !NOBODY.contains(&number)
 }
 
-impl Change {
+impl IdMapping {
     fn number(&mut self, was: u32) -> Option<u32> {
         if let Some(now) = self.met.get(&was) {
             return *now;
@@ -274,7 +274,7 @@ impl Renumbering {
         mapping: OwnerMapping,
         present: Option<(u32, u32)>,
     ) -> Self {
-        let change = |kind, stored, here, present| Change {
+        let change = |kind, stored, here, present| IdMapping {
             kind,
             stored,
             here,

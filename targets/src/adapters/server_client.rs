@@ -75,12 +75,12 @@ struct RemoteServer {
     link: ServerLink,
     url: String,
     id: TargetId,
-    known: Mutex<Known>,
+    known: Mutex<CachedServerDocument>,
 }
 
 /// The server's latest description of itself.
 #[derive(Clone)]
-struct Known {
+struct CachedServerDocument {
     /// When it was asked.
     at: Instant,
     document: ServerDocument,
@@ -148,7 +148,7 @@ impl ServerTarget {
             return Err(TargetError::Unplugged { op, what: text, reason });
         }
         let id = document.target;
-        let known = Mutex::new(Known { at: Instant::now(), document, answered: true });
+        let known = Mutex::new(CachedServerDocument { at: Instant::now(), document, answered: true });
         Ok(Self { shared: Arc::new(RemoteServer { link, url: text, id, known }) })
     }
 
@@ -204,7 +204,7 @@ impl RemoteServer {
             let reason = t!("the server holds target {}, not {}", document.target, self.id);
             return Err(TargetError::Unplugged { op: Op::Ask, what: self.url.clone(), reason });
         }
-        *self.known.lock() = Known { at: Instant::now(), document: document.clone(), answered: true };
+        *self.known.lock() = CachedServerDocument { at: Instant::now(), document: document.clone(), answered: true };
         Ok(document)
     }
 

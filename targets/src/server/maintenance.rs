@@ -52,12 +52,12 @@ impl ScrubFindings {
 }
 
 /// A server's background threads; they end with it.
-pub(super) struct ServerChores {
+pub(super) struct MaintenanceThreads {
     stop: Arc<(Mutex<bool>, Condvar)>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl ServerChores {
+impl MaintenanceThreads {
     pub fn start(server: &Arc<TargetServer>) -> Self {
         let stop = Arc::new((Mutex::new(false), Condvar::new()));
         let spawn = |name: &str, work: fn(&TargetServer, &Stop)| {
@@ -70,7 +70,7 @@ impl ServerChores {
     }
 }
 
-impl Drop for ServerChores {
+impl Drop for MaintenanceThreads {
     fn drop(&mut self) {
         *self.stop.0.lock() = true;
         self.stop.1.notify_all();

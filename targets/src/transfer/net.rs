@@ -29,7 +29,7 @@ use tokio::runtime::Runtime;
 pub(crate) use body::PacedBody;
 pub(crate) use buffers::BufferPool;
 pub(crate) use open_sectors::SectorHold;
-pub(crate) use retry_policy::{Pauses, RequestTimeouts};
+pub(crate) use retry_policy::{Backoff, RetryPolicy};
 pub(crate) use upload_pacing::Cadence;
 pub(crate) use watchdog::{LastHeard, Watchdog};
 pub use wire::how_to_certify;
@@ -52,7 +52,7 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, TargetError>> + Send + 'static,
 {
-    wait(RequestTimeouts::of(op), request(client.clone())).map_err(|source| TargetError::Io {
+    wait(RetryPolicy::of(op), request(client.clone())).map_err(|source| TargetError::Io {
         op,
         what: what.to_owned(),
         source,
@@ -61,7 +61,7 @@ where
 
 /// Runs a future and waits for its result. Every future here has its own timeout.
 pub(crate) fn wait<T: Send + 'static>(
-    timeouts: RequestTimeouts,
+    timeouts: RetryPolicy,
     future: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<T> {
     let answer = wait_boxed(runtime()?, timeouts, Box::pin(async move { Box::new(future.await) as TaskOutput }));
@@ -72,11 +72,7 @@ pub(crate) fn wait<T: Send + 'static>(
 type TaskOutput = Box<dyn Any + Send>;
 
 /// Not generic, or the compiler would build a task and a channel for each kind of request.
-fn wait_boxed(
-    runtime: &Runtime,
-    timeouts: RequestTimeouts,
-    future: BoxFuture<'static, TaskOutput>,
-) -> Option<TaskOutput> {
+fn wait_boxed(runtime: &Runtime, timeouts: RetryPolicy, future: BoxFuture<'static, TaskOutput>) -> Option<TaskOutput> {
     let (tx, rx) = mpsc::sync_channel(1);
     let future = Flow::inherit(future);
     runtime.spawn(async move {

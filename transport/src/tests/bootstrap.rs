@@ -39,10 +39,10 @@ fn visitor(identity: &Arc<NodeIdentity>, incarnation: u64, host: &Node) -> Node 
 async fn a_stranger_is_heard_only_at_an_open_door_and_gets_no_link() {
     let (a, _b) = pair();
     let (porter, stranger) = (porter(&a), visitor(&identity(3), 1, &a));
-    let e = stranger.endpoint.knock(id(1), b"hi").await.unwrap_err();
+    let e = stranger.endpoint.bootstrap_request(id(1), b"hi").await.unwrap_err();
     assert!(e.key_refused(), "{e}");
     porter.is_open.store(true, Ordering::SeqCst);
-    assert_eq!(stranger.endpoint.knock(id(1), b"hi").await.unwrap(), b"\0hi");
+    assert_eq!(stranger.endpoint.bootstrap_request(id(1), b"hi").await.unwrap(), b"\0hi");
     let e = echo(&stranger, 1).await.unwrap_err();
     assert!(e.key_refused(), "{e}");
     let Ok((_socket, joins)) = raw(Some(&stranger.key()), tls::ALPN_JOIN, a.addr()).await else { return };
@@ -54,9 +54,9 @@ async fn a_long_question_never_reaches_the_door() {
     let (a, b) = pair();
     let porter = porter(&a);
     let (_socket, connection) = raw(Some(&b.key()), tls::ALPN_BOOTSTRAP, a.addr()).await.unwrap();
-    assert!(bootstrap_rpc::knock(&connection, id(1), &[0; limits::BOOTSTRAP_LEN_MAX + 1]).await.is_err());
+    assert!(bootstrap_rpc::bootstrap_request(&connection, id(1), &[0; limits::BOOTSTRAP_LEN_MAX + 1]).await.is_err());
     assert_eq!(porter.visits.load(Ordering::SeqCst), 0);
-    assert!(b.endpoint.knock(id(1), &[0; limits::BOOTSTRAP_LEN_MAX]).await.is_ok());
+    assert!(b.endpoint.bootstrap_request(id(1), &[0; limits::BOOTSTRAP_LEN_MAX]).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,7 +69,7 @@ async fn another_start_of_a_member_may_knock_and_pushes_out_no_link() {
     let (earlier, later) = (visitor(&b.identity, 0, &a), visitor(&b.identity, 9, &a));
     assert!(echo(&earlier, 1).await.unwrap_err().dial().unwrap().start_refused());
     for copy in [earlier, later] {
-        assert_eq!(copy.endpoint.knock(id(1), b"hi").await.unwrap(), b"\x02hi");
+        assert_eq!(copy.endpoint.bootstrap_request(id(1), b"hi").await.unwrap(), b"\x02hi");
     }
     assert_eq!(echo(&b, 1).await.unwrap(), b"hello");
     assert!(!call.is_finished());

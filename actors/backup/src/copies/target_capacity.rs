@@ -2,7 +2,7 @@
 //! block all other work.
 //!
 //! So each refusal is remembered as the largest sector that the target may still accept, and the planner gets those
-//! limits as a [`TargetCapacities`]. They last an hour ([`Refused`]). A deletion on the target lifts its limit. System
+//! limits as a [`TargetCapacities`]. They last an hour ([`CapacityRefusals`]). A deletion on the target lifts its limit. System
 //! data is never deferred by a refusal.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,9 +107,9 @@ pub(crate) fn too_long_warnings(state: &State, reported: &TargetCapacities) -> V
 
 /// Recent refusals of this node's sectors, by target.
 #[derive(Debug, Default)]
-pub struct Refused(Mutex<Refusals>);
+pub struct CapacityRefusals(Mutex<Refusals>);
 
-impl Refused {
+impl CapacityRefusals {
     /// Remembers the limit and returns true, if the work failed because its target is full or limits file size.
     pub fn note(&self, state: &State, work: &[Work], e: &ZoneError) -> bool {
         let Some(first) = work.first() else { return false };

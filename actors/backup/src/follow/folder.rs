@@ -22,7 +22,7 @@ use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::scan::diff::EntryChange;
-use zoneward_sectors::scan::walk::{InUse, database_of};
+use zoneward_sectors::scan::walk::{SqliteRole, database_of};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_sources::partial_survey::{EventHints, ScanScope, look};
 use zoneward_zone::Zone;
@@ -155,7 +155,7 @@ fn is_recorded(changed: &[CatalogLine], line: &CatalogLine) -> bool {
 
 fn is_database_in_use(change: &EntryChange) -> bool {
     let EntryChange::Put(seen) = change else { return false };
-    seen.in_use.is_some_and(|how| how != InUse::Log)
+    seen.in_use.is_some_and(|how| how != SqliteRole::Log)
 }
 
 /// Whether a base that was read from a snapshot explains a change. A btrfs snapshot moves the time of the folder that

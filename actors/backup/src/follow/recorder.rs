@@ -11,14 +11,14 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_base::message::Text;
 use zoneward_model::records::Source;
-use zoneward_model::sources::continuous::{MomentBase, TimeSpan};
+use zoneward_model::sources::continuous::{RecoveryPointBase, TimeSpan};
 use zoneward_sectors::catalog::{CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts};
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 use zoneward_sectors::journal::{CLASS_LOG2, CapturedSector, RecordSector, RecoveryPoint};
 use zoneward_sectors::pack::{
-    HashUse, OpenedSector, PackError, PackProgress, PackReport, PackSettings, PackTask, Packer, PlacedPart,
+    BlockHashMode, OpenedSector, PackError, PackProgress, PackReport, PackSettings, PackTask, Packer, PlacedPart,
     SectorSupply,
 };
 use zoneward_sectors::path_display::show_path;
@@ -63,7 +63,7 @@ pub struct MomentRecorder {
     spool: Arc<JournalSpool>,
     source: SourceId,
     stop: Arc<AtomicBool>,
-    pub base: MomentBase,
+    pub base: RecoveryPointBase,
     /// The base's catalog.
     pub layers: Vec<LayerId>,
     /// The last recovery point, and until when it is known to be current.
@@ -77,7 +77,7 @@ pub struct MomentRecorder {
 }
 
 impl MomentRecorder {
-    pub fn new(spool: Arc<JournalSpool>, source: &Source, base: MomentBase, stop: Arc<AtomicBool>) -> Self {
+    pub fn new(spool: Arc<JournalSpool>, source: &Source, base: RecoveryPointBase, stop: Arc<AtomicBool>) -> Self {
         Self {
             spool,
             source: source.id,
@@ -93,7 +93,7 @@ impl MomentRecorder {
     }
 
     /// Prepares a poll with this handle. A different base begins a new run.
-    pub fn begin_look(&mut self, zone: &mut Zone, base: MomentBase, layers: &[LayerId]) {
+    pub fn begin_look(&mut self, zone: &mut Zone, base: RecoveryPointBase, layers: &[LayerId]) {
         let era = self.spool.era(zone.state());
         if self.is_given_up(zone, era) {
             self.last = None;
@@ -195,7 +195,7 @@ impl MomentRecorder {
         // The fastest level, and one thread: people are working on this machine.
         let settings = PackSettings {
             blocks,
-            hashing: HashUse::Borrowed,
+            hashing: BlockHashMode::Borrowed,
             splits_entries: false,
             ..PackSettings::of_live(1, 1, now_ms(), forms)
         };

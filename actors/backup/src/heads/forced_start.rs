@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::State;
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::home::{HomeError, HomeFile, StateDir, files};
+use zoneward_zone::home::{HomeFile, StateDir, StateDirError, files};
 
 use crate::heads::headchain::{HeadPayload, SignedHead};
 
@@ -61,7 +61,7 @@ pub fn read(home: &StateDir) -> Vec<ForceQuorumState> {
 }
 
 /// Replaces the note, and keeps only the latest starts.
-pub fn write(home: &StateDir, starts: &[ForceQuorumState]) -> Result<(), HomeError> {
+pub fn write(home: &StateDir, starts: &[ForceQuorumState]) -> Result<(), StateDirError> {
     if starts.is_empty() {
         return file(home).remove();
     }

@@ -31,7 +31,7 @@ use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, StateDir, files, io_at};
+use zoneward_zone::home::{StateDir, StateDirError, files, io_at};
 use zoneward_zone::state::offline_state;
 use zoneward_zone::storage::copy_reader::Targets;
 use zoneward_zone::util::clock::now_ms;
@@ -254,7 +254,7 @@ impl<'a> OfflineImport<'a> {
         }
         let _lock = match home.lock_offline_state() {
             // An offline backup that is still being made is handed over next time.
-            Err(HomeError::Busy { .. }) => return Ok(()),
+            Err(StateDirError::Busy { .. }) => return Ok(()),
             lock => lock?,
         };
         if let Some(private) = offline_state::read(home)? {
@@ -359,7 +359,7 @@ pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
 }
 
 /// Saves a state whose backups are to be imported once this node has the zone's new state.
-pub fn put_aside(home: &std::path::Path, state: &State) -> Result<(), HomeError> {
+pub fn put_aside(home: &std::path::Path, state: &State) -> Result<(), StateDirError> {
     let mut json = Vec::new();
     export_state(state, &mut json).map_err(io_at("export", &files::STATE.path(home)))?;
     files::FORMER_STATE.write(home, &json)

@@ -29,7 +29,7 @@ pub(super) fn is_due(zone: &Zone, copy: &BackupCopy) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub struct Unidentified {
+pub struct UnidentifiedCopies {
     /// Targets that could not be read, with the reason. Each is tried once.
     pub away: BTreeMap<TargetId, Text>,
     /// Copies that are damaged or gone: their targets, and what is wrong.
@@ -37,11 +37,11 @@ pub struct Unidentified {
 }
 
 /// Identifies all copies that await their ids. Bad ones are marked, so that they are rebuilt.
-pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<Unidentified, ZoneError> {
+pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<UnidentifiedCopies, ZoneError> {
     let state = zone.state();
     let all: Vec<BackupCopy> = state.copies.values().filter(|c| holds_up_keys(state, c)).cloned().collect();
     let away = zone.unreachable().iter().filter(|u| all.iter().any(|c| c.target == u.target));
-    let mut left = Unidentified { away: away.map(|u| (u.target, chain(&u.error))).collect(), bad: Vec::new() };
+    let mut left = UnidentifiedCopies { away: away.map(|u| (u.target, chain(&u.error))).collect(), bad: Vec::new() };
     let opener = zone.opener();
     let due: Vec<_> = all.into_iter().filter(|c| is_due(zone, c)).collect();
     progress.total.store(due.iter().map(|c| c.stored_len).sum(), Ordering::Relaxed);
@@ -62,7 +62,7 @@ fn note_failure(
     copy: &BackupCopy,
     e: &SectorReadError,
     progress: &CopyProgress,
-    left: &mut Unidentified,
+    left: &mut UnidentifiedCopies,
 ) -> Result<(), ZoneError> {
     if zoneward_zone::storage::archived::is_cause(e) {
         zoneward_zone::storage::archived::mark(zone, copy.id)?;

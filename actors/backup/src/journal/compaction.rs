@@ -7,7 +7,7 @@
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::records::Source;
-use zoneward_model::sources::continuous::{ContinuousStep, FoldedRun, SPANS_MAX};
+use zoneward_model::sources::continuous::{CompactedRun, ContinuousStep, SPANS_MAX};
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::pack::{PackError, PackProgress, PackTask, Packer, SectorSupply};
@@ -26,7 +26,7 @@ pub(crate) const ENTRIES_MAX: usize = 300_000;
 
 pub(crate) struct FoldedTask {
     task: PackTask,
-    runs: Vec<FoldedRun>,
+    runs: Vec<CompactedRun>,
     entries: Vec<Entry>,
     /// Why further recovery points stay in their journals.
     pub failure: Option<Text>,
@@ -91,7 +91,7 @@ impl FoldedTask {
     ) -> Result<(), ZoneError> {
         let earlier_spans: usize = self.runs.iter().map(|run| run.spans.len()).sum();
         let mut entries = Vec::new();
-        let mut folded = None::<FoldedRun>;
+        let mut folded = None::<CompactedRun>;
         for recorded @ (_, moment) in &run.unfolded {
             let own_spans = folded.as_ref().map_or(0, |so_far| so_far.spans.len());
             if entries.len() >= *space || earlier_spans + own_spans >= SPANS_MAX {

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use zoneward_model::records::{Checkpoint, State, TaskState};
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SourceId, TargetId, ZoneAlias};
@@ -85,7 +85,7 @@ fn predates_prune(state: &State, journal: &StoredJournal) -> bool {
 
 /// Whether a recovery point builds on a deleted backup. Its base may also be unknown because it has not reached the
 /// zone yet. But then no known base was read after the run began, as the run's rank shows.
-pub(super) fn has_lost_base(bases: &[MomentBase], moment: &RecoveryPoint) -> bool {
+pub(super) fn has_lost_base(bases: &[RecoveryPointBase], moment: &RecoveryPoint) -> bool {
     let is_known = bases.iter().any(|base| base.id == moment.base);
     let has_later_base = bases.iter().any(|base| base.read_ms > moment.rank);
     !is_known && has_later_base

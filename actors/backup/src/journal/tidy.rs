@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use zoneward_model::records::{CheckpointState, RawSector, State};
 use zoneward_model::retention::deletion::may_delete_journal;
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_sectors::ids::{CopyId, LayerId, SourceId, TargetId};
 use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::limits::HEADER_LEN;
@@ -52,7 +52,7 @@ fn has_all_possible_copies(state: &State, sector: &RawSector, available: &BTreeS
 
 /// What a recovery point in a journal still needs.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Need {
+enum RecoveryPointStatus {
     /// None: a backup holds it, it has expired, or nothing can restore it any more.
     Spent,
     /// The next compaction can take it.
@@ -63,19 +63,19 @@ enum Need {
 
 /// The facts for classifying recovery points.
 #[derive(Default)]
-struct Needs {
+struct RecoveryPointClassifier {
     /// The first number of each run that no backup holds.
     folded: BTreeMap<LayerId, u32>,
     /// The uncompacted recovery points that join a run of an existing source.
     foldable: HashSet<LayerId>,
     /// The bases of each present source, oldest first.
-    bases: BTreeMap<SourceId, Vec<MomentBase>>,
+    bases: BTreeMap<SourceId, Vec<RecoveryPointBase>>,
     has_owners_prune: bool,
     /// How long recovery points are kept.
     stay_ms: u64,
 }
 
-impl Needs {
+impl RecoveryPointClassifier {
     fn new(state: &State, timeline: &Timeline) -> Self {
         let mut folded = BTreeMap::clone(&state.folded());
         let mut foldable = HashSet::new();
@@ -96,31 +96,35 @@ impl Needs {
         }
     }
 
-    fn of(&self, source: SourceId, moment: &RecoveryPoint, now_ms: u64) -> Need {
+    fn of(&self, source: SourceId, moment: &RecoveryPoint, now_ms: u64) -> RecoveryPointStatus {
         if is_compacted(&self.folded, moment.run, moment.number) {
-            return Need::Spent;
+            return RecoveryPointStatus::Spent;
         }
         let bases = self.bases.get(&source).map(Vec::as_slice).unwrap_or_default();
         let had_expired_at = |ms: u64| ms.saturating_sub(moment.at_ms) > self.stay_ms;
         if self.foldable.contains(&moment.id) {
             // Age alone is not enough: the recovery point may be the source's newest state. It is obsolete only if it
             // expired before the newest backup read the source.
-            let Some(newest) = bases.last() else { return Need::Fold };
-            return if had_expired_at(now_ms) && had_expired_at(newest.read_ms) { Need::Spent } else { Need::Fold };
+            let Some(newest) = bases.last() else { return RecoveryPointStatus::Fold };
+            return if had_expired_at(now_ms) && had_expired_at(newest.read_ms) {
+                RecoveryPointStatus::Spent
+            } else {
+                RecoveryPointStatus::Fold
+            };
         }
         if self.has_owners_prune && space::has_lost_base(bases, moment) {
-            return Need::Spent;
+            return RecoveryPointStatus::Spent;
         }
         // It joins no run, but it may follow records on an offline target.
         let is_stored = bases.iter().any(|base| is_in_stored_log(base, moment.at_ms));
-        if had_expired_at(now_ms) || is_stored { Need::Spent } else { Need::Wait }
+        if had_expired_at(now_ms) || is_stored { RecoveryPointStatus::Spent } else { RecoveryPointStatus::Wait }
     }
 }
 
 /// Whether a journal's copy on a target is obsolete. A lender checks this before it deletes one for another node.
 pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     let timeline = Timeline::with_marks(zone, &[]);
-    let needs = Needs::new(zone.state(), &timeline);
+    let needs = RecoveryPointClassifier::new(zone.state(), &timeline);
     let Some(journal) = timeline.journals.iter().find(|journal| journal.id == id) else { return false };
     let Some(len) = journal.len_on(target) else { return false };
     let has_no_record = len <= HEADER_LEN as u64;
@@ -130,7 +134,7 @@ pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     if journal.is_cut_off() {
         return false;
     }
-    journal.moments().all(|(source, moment)| needs.of(source, moment, now_ms()) == Need::Spent)
+    journal.moments().all(|(source, moment)| needs.of(source, moment, now_ms()) == RecoveryPointStatus::Spent)
 }
 
 /// The journals that remain after a cleanup.
@@ -151,7 +155,7 @@ pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> Jo
     let state = zone.state();
     let timeline = Timeline::with_marks(zone, &[]);
     open.extend(may_grow());
-    let needs = Needs::new(state, &timeline);
+    let needs = RecoveryPointClassifier::new(state, &timeline);
     let mut staying = open.clone();
     let mut closed_count = 0;
     // The sources with recovery points to compact, each with whether any has changes.
@@ -171,10 +175,10 @@ pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> Jo
         };
         for (source, moment) in journal.moments() {
             let need = needs.of(source, moment, now_ms());
-            if need != Need::Spent {
+            if need != RecoveryPointStatus::Spent {
                 stays = true;
             }
-            if need == Need::Fold && !is_anothers {
+            if need == RecoveryPointStatus::Fold && !is_anothers {
                 *waiting.entry(source).or_default() |= !moment.parts.is_empty();
             }
         }
@@ -252,46 +256,53 @@ mod tests {
         RecoveryPoint { base: CheckpointId([1; 16]), rank: 900, number: 3, at_ms: 1000, ..RecoveryPoint::default() }
     }
 
-    fn base(n: u8, read_ms: u64) -> MomentBase {
-        MomentBase { id: CheckpointId([n; 16]), node: NodeId([1; 16]), read_ms, log: None, taken: None }
+    fn base(n: u8, read_ms: u64) -> RecoveryPointBase {
+        RecoveryPointBase { id: CheckpointId([n; 16]), node: NodeId([1; 16]), read_ms, log: None, taken: None }
     }
 
     /// Moments stay for 100 ms.
-    fn needs(newest: MomentBase) -> Needs {
-        Needs { bases: BTreeMap::from([(SOURCE, vec![newest])]), stay_ms: 100, ..Needs::default() }
+    fn needs(newest: RecoveryPointBase) -> RecoveryPointClassifier {
+        RecoveryPointClassifier {
+            bases: BTreeMap::from([(SOURCE, vec![newest])]),
+            stay_ms: 100,
+            ..RecoveryPointClassifier::default()
+        }
     }
 
     #[test]
     fn a_moment_is_spent_once_a_fold_has_passed_its_number() {
-        for (first_unfolded, expected) in [(3, Need::Wait), (4, Need::Spent)] {
+        for (first_unfolded, expected) in [(3, RecoveryPointStatus::Wait), (4, RecoveryPointStatus::Spent)] {
             let folded = BTreeMap::from([(moment().run, first_unfolded)]);
-            assert_eq!(Needs { folded, ..needs(base(1, 0)) }.of(SOURCE, &moment(), 1000), expected);
+            assert_eq!(RecoveryPointClassifier { folded, ..needs(base(1, 0)) }.of(SOURCE, &moment(), 1000), expected);
         }
     }
 
     #[test]
     fn a_foldable_moment_expires_only_by_both_the_clock_and_the_newest_backup() {
-        for (now_ms, read_ms, expected) in
-            [(1101, 1101, Need::Spent), (1100, 1101, Need::Fold), (9000, 1100, Need::Fold), (9000, 0, Need::Fold)]
-        {
-            let needs = Needs { foldable: HashSet::from([moment().id]), ..needs(base(1, read_ms)) };
+        for (now_ms, read_ms, expected) in [
+            (1101, 1101, RecoveryPointStatus::Spent),
+            (1100, 1101, RecoveryPointStatus::Fold),
+            (9000, 1100, RecoveryPointStatus::Fold),
+            (9000, 0, RecoveryPointStatus::Fold),
+        ] {
+            let needs = RecoveryPointClassifier { foldable: HashSet::from([moment().id]), ..needs(base(1, read_ms)) };
             assert_eq!(needs.of(SOURCE, &moment(), now_ms), expected, "{now_ms}, {read_ms}");
         }
     }
 
     #[test]
     fn a_moment_that_joins_no_run_waits_until_it_is_old_stored_or_without_its_base() {
-        let with_log = MomentBase { log: Some(TimeSpan { from_ms: 0, until_ms: 1000 }), ..base(2, 0) };
+        let with_log = RecoveryPointBase { log: Some(TimeSpan { from_ms: 0, until_ms: 1000 }), ..base(2, 0) };
         for (newest, has_owners_prune, now_ms, expected) in [
-            (base(1, 0), false, 1100, Need::Wait),
-            (base(1, 0), false, 1101, Need::Spent),
-            (with_log, false, 1000, Need::Spent),
-            (base(2, 901), false, 1000, Need::Wait),
-            (base(2, 901), true, 1000, Need::Spent),
-            (base(2, 900), true, 1000, Need::Wait),
-            (base(1, 901), true, 1000, Need::Wait),
+            (base(1, 0), false, 1100, RecoveryPointStatus::Wait),
+            (base(1, 0), false, 1101, RecoveryPointStatus::Spent),
+            (with_log, false, 1000, RecoveryPointStatus::Spent),
+            (base(2, 901), false, 1000, RecoveryPointStatus::Wait),
+            (base(2, 901), true, 1000, RecoveryPointStatus::Spent),
+            (base(2, 900), true, 1000, RecoveryPointStatus::Wait),
+            (base(1, 901), true, 1000, RecoveryPointStatus::Wait),
         ] {
-            let needs = Needs { has_owners_prune, ..needs(newest) };
+            let needs = RecoveryPointClassifier { has_owners_prune, ..needs(newest) };
             assert_eq!(needs.of(SOURCE, &moment(), now_ms), expected, "{newest:?}, {has_owners_prune}, {now_ms}");
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use zoneward_model::planning::rotation::WholeBackupFinder;
 use zoneward_model::records::{Checkpoint, State, Task};
-use zoneward_model::sources::continuous::{FoldedRun, MomentBase, TimeSpan};
+use zoneward_model::sources::continuous::{CompactedRun, RecoveryPointBase, TimeSpan};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::restore::NoReadableCopy;
@@ -25,11 +25,11 @@ use super::spool::SentLengths;
 /// Consecutive recovery points, from the first on a base.
 pub struct MomentRun {
     pub source: SourceId,
-    pub base: MomentBase,
+    pub base: RecoveryPointBase,
     /// The base's catalog.
     pub layers: Vec<LayerId>,
     /// The description of all its recovery points.
-    pub whole: FoldedRun,
+    pub whole: CompactedRun,
     /// The catalogs with its first recovery points.
     pub folds: Vec<Vec<LayerId>>,
     /// The further recovery points, each with its journal's index.
@@ -39,14 +39,14 @@ pub struct MomentRun {
 impl MomentRun {
     /// Whether the clock went back between the last change of this run and the reading of a `later` base. The change
     /// then only seems to be the newer one.
-    fn is_dated_ahead_of(&self, later: &MomentBase) -> bool {
+    fn is_dated_ahead_of(&self, later: &RecoveryPointBase) -> bool {
         let has_gone_back = later.taken.is_none() && later.read_ms < self.base.read_ms;
         has_gone_back && self.whole.changed_ms >= self.base.read_ms
     }
 }
 
-pub(crate) fn described(m: &RecoveryPoint) -> FoldedRun {
-    FoldedRun {
+pub(crate) fn described(m: &RecoveryPoint) -> CompactedRun {
+    CompactedRun {
         run: m.run,
         base: m.base,
         rank: m.rank,
@@ -59,7 +59,7 @@ pub(crate) fn described(m: &RecoveryPoint) -> FoldedRun {
 }
 
 /// Adds the description of the following recovery points.
-pub(crate) fn extend(run: &mut FoldedRun, more: &FoldedRun) {
+pub(crate) fn extend(run: &mut CompactedRun, more: &CompactedRun) {
     run.next = more.next;
     run.last = more.last;
     if more.changed_ms > 0 {
@@ -196,7 +196,7 @@ impl Timeline {
 
     /// The run with a source's newest state, if its `newest` base lacks that. A run on an older base continues during a
     /// backup, or while its node is offline.
-    pub fn newest_run(&self, source: SourceId, newest: &MomentBase) -> Option<&MomentRun> {
+    pub fn newest_run(&self, source: SourceId, newest: &RecoveryPointBase) -> Option<&MomentRun> {
         let last = self.runs(source).next_back()?;
         if last.base.id == newest.id {
             return Some(last);
@@ -212,7 +212,7 @@ impl Timeline {
     }
 
     /// A run's own base, and then the later ones of its source.
-    fn bases_from(&self, run: &MomentRun) -> Vec<MomentBase> {
+    fn bases_from(&self, run: &MomentRun) -> Vec<RecoveryPointBase> {
         let all = self.state.bases(run.source).into_iter().map(|(_, _, base)| base);
         all.skip_while(|base| base.id != run.base.id).collect()
     }
@@ -282,7 +282,7 @@ fn covered_by<'r>(state: &State, source: SourceId, runs: impl Iterator<Item = &'
 struct RunJoiner<'s> {
     source: SourceId,
     /// Oldest first.
-    bases: Vec<(&'s Checkpoint, &'s Task, MomentBase)>,
+    bases: Vec<(&'s Checkpoint, &'s Task, RecoveryPointBase)>,
     base_positions: HashMap<CheckpointId, usize>,
     /// By the position of the base, the rank, and the run's id.
     runs: BTreeMap<(usize, u64, LayerId), MomentRun>,
@@ -304,7 +304,7 @@ impl<'s> RunJoiner<'s> {
 
     /// Adds recovery points if they begin or continue a run, and returns that run. `after` is the point that they claim
     /// to follow, if any.
-    fn join(&mut self, more: &FoldedRun, after: Option<LayerId>) -> Option<&mut MomentRun> {
+    fn join(&mut self, more: &CompactedRun, after: Option<LayerId>) -> Option<&mut MomentRun> {
         let base_at = *self.base_positions.get(&more.base)?;
         match self.runs.entry((base_at, more.rank, more.run)) {
             Entry::Occupied(entry) => {
@@ -357,7 +357,7 @@ fn runs_of(
 ) -> Vec<MomentRun> {
     let mut joiner = RunJoiner::new(state, source);
     // A target that never got a compaction has kept the journal.
-    let is_in_journal = |folded: &FoldedRun| {
+    let is_in_journal = |folded: &CompactedRun| {
         let mut moments = journals.iter().flat_map(StoredJournal::moments);
         moments.any(|(_, moment)| moment.run == folded.run && moment.number == folded.first)
     };
@@ -403,7 +403,7 @@ mod tests {
     use super::*;
 
     fn run(node: u8, from_ms: u64, until_ms: u64) -> MomentRun {
-        let base = MomentBase {
+        let base = RecoveryPointBase {
             id: CheckpointId::random(),
             node: NodeId([node; 16]),
             read_ms: from_ms,
@@ -412,7 +412,7 @@ mod tests {
         };
         let id = LayerId::random();
         let spans = vec![TimeSpan { from_ms, until_ms }];
-        let whole = FoldedRun { run: id, base: base.id, rank: 0, first: 0, next: 1, last: id, changed_ms: 0, spans };
+        let whole = CompactedRun { run: id, base: base.id, rank: 0, first: 0, next: 1, last: id, changed_ms: 0, spans };
         MomentRun {
             source: SourceId([1; 16]),
             base,

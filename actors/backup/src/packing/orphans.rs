@@ -9,7 +9,7 @@ use std::sync::Arc;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::records::{CheckpointKind, Source, TaskStats};
-use zoneward_model::sources::continuous::{FoldedRun, RunEnd, TimeSpan};
+use zoneward_model::sources::continuous::{CompactedRun, RunEnd, TimeSpan};
 use zoneward_model::sources::journals::JournalChange;
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::dedup::index::ChunkIndex;
@@ -94,7 +94,7 @@ fn last_moment(zone: &Zone, changes: &TimelineSectors, source: &Source) -> Resul
         Some(span) if replayed.failure.is_none() => span.until_ms,
         _ => moment.at_ms,
     };
-    let readable = FoldedRun { next: moment.number.saturating_add(1), changed_ms: until_ms, ..run.whole.clone() };
+    let readable = CompactedRun { next: moment.number.saturating_add(1), changed_ms: until_ms, ..run.whole.clone() };
     let is_on_older_base = newest_base.id != run.base.id;
     if is_on_older_base && !newest_base.is_behind(&readable) {
         // An earlier compaction has all that is readable.

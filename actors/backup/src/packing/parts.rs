@@ -39,7 +39,7 @@ const SHORT_LEN: u64 = 1 << 20;
 
 /// Decides which new files still belong to a part.
 #[derive(Debug)]
-struct Budget {
+struct PartBudget {
     /// The part is full with `len_max` bytes, or with `len_min` at the deadline.
     len_max: u64,
     len_min: u64,
@@ -51,7 +51,7 @@ struct Budget {
     space_for_short: Option<u64>,
 }
 
-impl Budget {
+impl PartBudget {
     /// Whether a new file still belongs to the part. If so, it is counted.
     fn takes(&mut self, len: u64, now: Instant) -> bool {
         let is_long = self.taken >= self.len_max;
@@ -120,7 +120,7 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
 
 /// Defers the new files that do not fit into the part.
 struct Filter {
-    budget: Budget,
+    budget: PartBudget,
     gone: GoneFiles,
     /// The last part, if the scan is compared with another catalog, as after an interrupted write of a full one.
     stored: Option<Peekable<MergedEntries>>,
@@ -199,7 +199,7 @@ pub(super) fn limit(
     let sealed: HashSet<_> = own_layers.flat_map(|layer| &layer.parts).map(|part| part.sector).collect();
     let scan_ms = now_ms().saturating_sub(planned.begun_ms).min(PART_MS);
     let left_ms = PART_MS.saturating_sub(now_ms().saturating_sub(running.started_ms)).max(SCANS * scan_ms);
-    let budget = Budget {
+    let budget = PartBudget {
         len_max: grown(first_len(state, &planned.source)?, before.number).saturating_add(before.unread_bytes),
         len_min: LEN_MIN.saturating_add(before.unread_bytes),
         deadline: Instant::now() + Duration::from_millis(left_ms),
@@ -228,8 +228,8 @@ mod tests {
 
     const FILM: u64 = 1 << 30;
 
-    fn budget(deadline: Instant) -> Budget {
-        Budget { len_max: 3 * FILM, len_min: LEN_MIN, deadline, taken: 0, left: 100 * FILM, space_for_short: None }
+    fn budget(deadline: Instant) -> PartBudget {
+        PartBudget { len_max: 3 * FILM, len_min: LEN_MIN, deadline, taken: 0, left: 100 * FILM, space_for_short: None }
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn a_small_rest_makes_no_part() {
         let now = Instant::now();
-        assert!(Budget { taken: 4 * FILM, left: FILM, ..budget(now) }.takes(FILM, now));
+        assert!(PartBudget { taken: 4 * FILM, left: FILM, ..budget(now) }.takes(FILM, now));
     }
 
     #[test]

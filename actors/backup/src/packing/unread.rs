@@ -126,7 +126,7 @@ impl Chains {
 
 /// The catalog lines that bring the last version of the unread paths back: an entry for each that the newest checkpoint
 /// has, and a deletion for each that only the base has.
-struct Lines<'a> {
+struct FallbackLines<'a> {
     newest: Peekable<CatalogEntries<'a>>,
     base: Peekable<CatalogEntries<'a>>,
     own: Peekable<CatalogEntries<'a>>,
@@ -138,7 +138,7 @@ struct Lines<'a> {
     first: HashMap<Vec<u8>, Vec<u8>>,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> FallbackLines<'a> {
     fn new(
         catalogs: Catalogs<'_>,
         chains: &Chains,
@@ -227,7 +227,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-impl Iterator for Lines<'_> {
+impl Iterator for FallbackLines<'_> {
     type Item = Result<CatalogLine, CatalogError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -273,7 +273,7 @@ fn look_in(catalogs: Catalogs<'_>, chains: Chains, unread: &UnreadPaths) -> Resu
     let mut bytes = 0;
     let mut has_lines = false;
     let mut files = Vec::new();
-    for line in Lines::new(catalogs, &chains, unread, &holders)? {
+    for line in FallbackLines::new(catalogs, &chains, unread, &holders)? {
         has_lines = true;
         let CatalogLine::Entry(entry) = line? else { continue };
         bytes += 1024 + entry.extents.sums().len;
@@ -373,7 +373,7 @@ pub(crate) fn keep(
     let mut lines = Vec::new();
     for (lacking, kept) in &todo {
         let is_owed = is_full && source(lacking.source).is_some_and(|source| source.is_remote());
-        let own_lines = Lines::new(zone.catalogs(&opener), &kept.chains, &lacking.unread, &kept.holders)?;
+        let own_lines = FallbackLines::new(zone.catalogs(&opener), &kept.chains, &lacking.unread, &kept.holders)?;
         lines.push(own_lines.map(move |line| if is_owed { line.map(to_be_read_again) } else { line }));
     }
     let moving = ContentMove { sectors: &opener, leaves: &leaves, overlaps: None, foreign: None };
@@ -444,7 +444,7 @@ mod tests {
     fn added(base: &[Entry], own: &[Entry], names_only: bool, holders: &HashMap<Vec<u8>, Entry>) -> Vec<Entry> {
         let of = |all: Vec<Entry>| (Box::new(all.into_iter().map(Ok)) as CatalogEntries<'_>).peekable();
         let newest = of(vec![entry("b", "a", 0), entry("c", "a", 0)]);
-        let lines = Lines {
+        let lines = FallbackLines {
             newest,
             base: of(base.to_vec()),
             own: of(own.to_vec()),

@@ -152,7 +152,7 @@ struct Candidate {
 }
 
 /// The best earlier version of a path that is a candidate or gone now.
-struct Earlier {
+struct PreviousVersion {
     entry: Entry,
     version: FileVersion,
     /// The change that led to this version could not be judged.
@@ -170,7 +170,7 @@ struct Earlier {
     gone: Option<HistoryPoint>,
 }
 
-impl Earlier {
+impl PreviousVersion {
     /// The verdict on the version that follows the newest one.
     fn judge(&self, next: &FileVersion) -> Verdict {
         if next.is_same_as(&self.newest) {
@@ -193,7 +193,7 @@ pub(super) struct RansomwareInquiry {
     folders: HashSet<Vec<u8>>,
     /// Hard links to candidates.
     links: Vec<Entry>,
-    earlier: BTreeMap<Vec<u8>, Earlier>,
+    earlier: BTreeMap<Vec<u8>, PreviousVersion>,
     /// The last version of each file that is gone, in any folder, by the hash of its file name.
     missing: HashMap<u64, FileVersion>,
 }
@@ -313,7 +313,7 @@ impl RansomwareInquiry {
             }
         }
         let newest = version.clone();
-        let earlier = Earlier {
+        let earlier = PreviousVersion {
             entry,
             version,
             is_doubtful: verdict == Verdict::Unsure,

@@ -43,7 +43,7 @@ pub(super) fn choose_sectors(
     // content.
     listed.retain(|id, of_sector| state.sectors.get(id).is_some_and(|sector| sector.entries == of_sector.lines));
     let live_bytes = live_bytes(view, runs, &mut alive, &listed);
-    let measured = Measured { view, free_runs, fixed_sectors, all_known, listed, live_bytes };
+    let measured = CatalogUsage { view, free_runs, fixed_sectors, all_known, listed, live_bytes };
 
     let over = retention_policy::over(state).len();
     let mut outlook = PrunePreview {
@@ -145,7 +145,7 @@ fn held_bytes(view: &RepackView) -> BTreeMap<NodeId, u64> {
     by_device
 }
 
-struct Measured<'a> {
+struct CatalogUsage<'a> {
     view: &'a RepackView,
     /// The runs that this node may rewrite.
     free_runs: Vec<&'a LayerRun>,
@@ -157,7 +157,7 @@ struct Measured<'a> {
     live_bytes: HashMap<u32, u64>,
 }
 
-impl Measured<'_> {
+impl CatalogUsage<'_> {
     fn live_bytes_of(&self, sector: SectorId) -> u64 {
         self.live_bytes.get(&self.view.opener.table().number(sector)).copied().unwrap_or(0)
     }

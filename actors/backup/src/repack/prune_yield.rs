@@ -15,7 +15,7 @@ use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::PackError;
 use zoneward_zone::Zone;
-use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::home::{StateDirError, files, io_at};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -37,7 +37,7 @@ impl PriorityFlag {
     }
 
     /// Sets the flag until the file is closed.
-    pub fn set(self, home: &Path) -> Result<File, HomeError> {
+    pub fn set(self, home: &Path) -> Result<File, StateDirError> {
         let path = self.path(home);
         let file = fsx::open_rw(&path, 0o600).map_err(io_at("open", &path))?;
         file.lock_shared().map_err(io_at("lock", &path))?;

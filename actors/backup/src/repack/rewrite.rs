@@ -149,7 +149,7 @@ pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<()
     Ok(())
 }
 
-struct Todo {
+struct PendingRun {
     run: LayerRun,
     layer: LayerId,
     priority: i32,
@@ -297,7 +297,7 @@ impl Rewriter<'_> {
                 Some(alive.overlaps(self.plan.leave.iter().map(|s| (zone.table().number(*s), *s)).collect()));
         }
         let mut new_layers = HashMap::new();
-        let mut groups: BTreeMap<Reverse<SectorGroup>, Vec<Todo>> = BTreeMap::new();
+        let mut groups: BTreeMap<Reverse<SectorGroup>, Vec<PendingRun>> = BTreeMap::new();
         for (at, run) in chosen {
             let layer = begun.remove(run).unwrap_or_else(LayerId::random);
             if !view.state.layers.contains_key(&layer) {
@@ -315,7 +315,7 @@ impl Rewriter<'_> {
                 ),
                 None => (SectorGroup { copies, write_only: false, targets: Default::default() }, 0),
             };
-            groups.entry(Reverse(group)).or_default().push(Todo { run: run.clone(), layer, priority });
+            groups.entry(Reverse(group)).or_default().push(PendingRun { run: run.clone(), layer, priority });
         }
         if self.is_prune {
             self.plan.save(&zone.home);
@@ -345,7 +345,7 @@ impl Rewriter<'_> {
         zone: &mut Zone,
         view: &RepackView,
         group: SectorGroup,
-        todo: &[Todo],
+        todo: &[PendingRun],
     ) -> Result<(), ZoneError> {
         let checkpoint = self.plan.checkpoint;
         let level = view.state.zone.as_ref().map_or(3, |z| z.zstd_level);
@@ -357,7 +357,7 @@ impl Rewriter<'_> {
         let leaves: HashSet<u32> = self.plan.leave.iter().map(|s| zone.table().number(*s)).collect();
         let moving =
             ContentMove { sectors: &view.opener, leaves: &leaves, overlaps: self.overlaps.as_ref(), foreign: None };
-        for Todo { run, layer, .. } in todo {
+        for PendingRun { run, layer, .. } in todo {
             if !view.state.layers.contains_key(layer) {
                 zone.propose(Command::OpenLayer { layer: *layer, checkpoint, source: run.source, full: run.full })?;
             }
@@ -382,7 +382,7 @@ impl Rewriter<'_> {
         }
         let mut packer =
             Packer::new(&settings, &self.moved, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
-        let write = |next: &Todo| -> Result<(), ZoneError> {
+        let write = |next: &PendingRun| -> Result<(), ZoneError> {
             let mut lines = lines_left(view, next)?.peekable();
             if lines.peek().is_none() {
                 return Ok(());
@@ -415,7 +415,7 @@ fn may_need_any(layer: &Layer, sectors: &BTreeSet<SectorId>) -> bool {
 /// The lines of a run that its new layer does not have yet.
 fn lines_left(
     view: &RepackView,
-    todo: &Todo,
+    todo: &PendingRun,
 ) -> Result<impl Iterator<Item = Result<CatalogLine, CatalogError>> + Send + 'static, ZoneError> {
     let mut last_sealed = None;
     if let Some(layer) = view.state.layers.get(&todo.layer)
@@ -432,7 +432,7 @@ fn lines_left(
     }))
 }
 
-fn task_of(view: &RepackView, todo: &Todo) -> PackTask {
+fn task_of(view: &RepackView, todo: &PendingRun) -> PackTask {
     let run = &todo.run;
     // A sector that is lost must not keep the rest from being moved.
     let above = above_of(&view.state, &view.opener, &run.layers).unwrap_or_else(|e| {

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use zoneward_model::commands::Command;
-use zoneward_model::planning::backup_queue::{self, DeviceFitness};
+use zoneward_model::planning::backup_queue::{self, NodeReadiness};
 use zoneward_model::planning::plan::Work;
 use zoneward_model::records::{Checkpoint, CheckpointKind, State, TaskState, TaskStats};
 use zoneward_sectors::fsx;
@@ -320,7 +320,7 @@ fn is_same_backup(interrupted: &Checkpoint, request: &BackupRequest) -> bool {
 fn defer_others(zone: &mut Zone) -> Result<(), ZoneError> {
     let state = zone.state();
     let me = zone.node();
-    let alone = |id: NodeId| if id == me { DeviceFitness::Able } else { DeviceFitness::Unasked };
+    let alone = |id: NodeId| if id == me { NodeReadiness::Able } else { NodeReadiness::Unasked };
     let commands: Vec<_> =
         state.running_on(me).flat_map(|c| backup_queue::let_go_of_others(state, c, me, &alone)).collect();
     for command in commands {

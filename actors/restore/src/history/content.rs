@@ -6,15 +6,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use zoneward_sectors::restore::{FilePiece, InOrder, NoReadableCopy};
+use zoneward_sectors::restore::{FilePiece, NoReadableCopy, SequentialFileReader};
 use zoneward_sectors::tree::entry::Entry;
 use zoneward_sectors::tree::extents::Extents;
 use zoneward_zone::Zone;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
 /// The pieces of a file from [`super::History::entry`]. About `ahead` bytes are read before they are asked for.
-pub fn content(zone: &Zone, file: Entry, ahead: u64) -> InOrder {
-    InOrder::new(Arc::new(zone.opener()), *zone.keys().fingerprint_key(), file.extents, ahead)
+pub fn content(zone: &Zone, file: Entry, ahead: u64) -> SequentialFileReader {
+    SequentialFileReader::new(Arc::new(zone.opener()), *zone.keys().fingerprint_key(), file.extents, ahead)
 }
 
 /// Reads a queue of files as if they were one. Alone, each small file would cost a whole segment and a round trip.
@@ -29,7 +29,7 @@ pub struct ContentQueue {
 /// The first files of the queue, which one reader has.
 struct JoinedFiles {
     count: usize,
-    pieces: InOrder,
+    pieces: SequentialFileReader,
     /// The piece in which the last file ended, and the bytes of it that are used.
     rest: Option<(FilePiece, usize)>,
 }
@@ -51,7 +51,8 @@ impl ContentQueue {
             0 => (1, self.files.front().cloned().unwrap_or_default()),
             count => (count, Extents::from(in_memory.concat())),
         };
-        let pieces = InOrder::new(self.opener.clone(), *self.opener.fingerprint_key(), extents, self.ahead);
+        let pieces =
+            SequentialFileReader::new(self.opener.clone(), *self.opener.fingerprint_key(), extents, self.ahead);
         JoinedFiles { count, pieces, rest: None }
     }
 

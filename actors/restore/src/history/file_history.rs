@@ -92,7 +92,7 @@ pub struct FileHistory {
 }
 
 /// Builds a file's history from ordered saves.
-struct Grouping {
+struct FileHistoryBuilder {
     stored: PathVersions,
     detail: FileHistoryDetail,
     /// The last change. It is dropped if the next backup has the same.
@@ -115,7 +115,7 @@ fn is_unchanged(before: Option<&HistoryItem>, now: Option<&HistoryItem>) -> bool
     }
 }
 
-impl Grouping {
+impl FileHistoryBuilder {
     fn new(stored: PathVersions, detail: FileHistoryDetail) -> Self {
         Self { stored, detail, last: None, heard: None, singles: VecDeque::new(), groups: Vec::new(), count: 0 }
     }
@@ -221,7 +221,8 @@ impl History {
         detail: FileHistoryDetail,
     ) -> Result<Vec<FileHistory>, ZoneError> {
         let numbers: HashMap<&[u8], usize> = names.iter().map(Vec::as_slice).zip(0..).collect();
-        let mut all: Vec<Grouping> = stored.into_iter().map(|versions| Grouping::new(versions, detail)).collect();
+        let mut all: Vec<FileHistoryBuilder> =
+            stored.into_iter().map(|versions| FileHistoryBuilder::new(versions, detail)).collect();
         let add = |save: SavedChange| {
             let number = numbers.get(save.name.as_slice()).copied();
             if let Some(grouping) = number.and_then(|number| all.get_mut(number)) {
@@ -229,7 +230,7 @@ impl History {
             }
         };
         self.tolerate(self.each_save(NameFilter::Names(names), add))?;
-        Ok(all.into_iter().map(Grouping::finish).collect())
+        Ok(all.into_iter().map(FileHistoryBuilder::finish).collect())
     }
 
     pub fn life(&self, name: &[u8], stored: PathVersions, detail: FileHistoryDetail) -> Result<FileHistory, ZoneError> {
@@ -288,7 +289,7 @@ mod tests {
             kept: Expiry::NoEnd,
         };
         let all = stored.iter().zip(1..).map(version).collect();
-        let mut grouping = Grouping::new(PathVersions { all, ..PathVersions::default() }, detail);
+        let mut grouping = FileHistoryBuilder::new(PathVersions { all, ..PathVersions::default() }, detail);
         for &(source, seq, at_ms, content) in saves {
             grouping.add(SavedChange {
                 source: SourceId([source; 16]),

@@ -31,7 +31,7 @@ pub(super) enum NameVerdict {
 }
 
 /// A source of a checkpoint, with the lines that its layers have for the names.
-struct Asked {
+struct SourceLines {
     held: HeldSource,
     /// For each layer, its lines by the numbers of their names. `None` if only the owner's key opens the source.
     lines: Option<Vec<Lines>>,
@@ -39,7 +39,7 @@ struct Asked {
 
 type Lines = Vec<(usize, CatalogLine)>;
 
-impl Asked {
+impl SourceLines {
     /// This source's entry for name number `i`, if any. The outer `None`: only a full lookup can tell.
     fn item(&self, i: usize, name: &[u8]) -> Option<Option<HistoryItem>> {
         for lines in self.lines.as_ref()?.iter().rev() {
@@ -83,7 +83,7 @@ impl History {
                     lost.push(held.name);
                     changed = None;
                 } else {
-                    let old = before.iter().position(|old: &Asked| old.held.source == held.source);
+                    let old = before.iter().position(|old: &SourceLines| old.held.source == held.source);
                     now.push(self.ask(held, paths, old.map(|old| before.swap_remove(old)), &mut changed)?);
                 }
             }
@@ -140,15 +140,15 @@ impl History {
         &self,
         held: HeldSource,
         paths: &[(&[u8], usize)],
-        old: Option<Asked>,
+        old: Option<SourceLines>,
         changed: &mut Option<Vec<usize>>,
-    ) -> Result<Asked, ZoneError> {
+    ) -> Result<SourceLines, ZoneError> {
         if !self.parts.are_open(&held.layers) {
             *changed = None;
-            return Ok(Asked { held, lines: None });
+            return Ok(SourceLines { held, lines: None });
         }
         let (old_layers, mut lines) = match old {
-            Some(Asked { held: old, lines: Some(lines) }) => (old.layers, lines),
+            Some(SourceLines { held: old, lines: Some(lines) }) => (old.layers, lines),
             _ => (Vec::new(), Vec::new()),
         };
         let shared = old_layers.iter().zip(&held.layers).take_while(|(a, b)| a == b).count();
@@ -167,7 +167,7 @@ impl History {
             }
             lines.push(found);
         }
-        Ok(Asked { held, lines: Some(lines) })
+        Ok(SourceLines { held, lines: Some(lines) })
     }
 }
 
@@ -182,7 +182,7 @@ fn paths_in<'a>(held: &HeldSource, names: &[Vec<u8>], places: &'a [Vec<u8>]) -> 
 }
 
 /// The entry of name number `i`, if all sources around it have the same. The outer `None`: only a full lookup can tell.
-fn agreed(sources: &[Asked], i: usize, name: &[u8]) -> Option<Option<HistoryItem>> {
+fn agreed(sources: &[SourceLines], i: usize, name: &[u8]) -> Option<Option<HistoryItem>> {
     let mut around = sources.iter().filter(|source| is_within(name, &source.held.name));
     let Some(first) = around.next() else { return Some(None) };
     let item = first.item(i, name)?;

@@ -105,7 +105,7 @@ impl PartIndex {
         let mut blocks = Vec::new();
         while lines.peek().is_some() {
             let mut rows = Vec::new();
-            let mut last = Last::default();
+            let mut last = PreviousRow::default();
             for line in lines.by_ref().take(ROWS) {
                 let line = line?;
                 if rows.is_empty() {
@@ -181,7 +181,7 @@ impl PartIndex {
     fn decode(&self, block: usize, wanted: impl Iterator<Item = usize>) -> Option<Vec<CatalogLine>> {
         let rows = self.unpack(&self.blocks.get(block)?.1)?;
         let mut input = Input { bytes: &rows, at: 0 };
-        let mut last = Last::default();
+        let mut last = PreviousRow::default();
         let mut lines = Vec::new();
         let mut wanted = wanted.peekable();
         let mut row = 0;
@@ -197,13 +197,13 @@ impl PartIndex {
 #[derive(Default)]
 pub(super) struct IndexBlock {
     rows: Vec<u8>,
-    starts: Vec<(usize, Last)>,
+    starts: Vec<(usize, PreviousRow)>,
 }
 
 impl IndexBlock {
     fn of(rows: Vec<u8>) -> Option<Self> {
         let mut input = Input { bytes: &rows, at: 0 };
-        let mut last = Last::default();
+        let mut last = PreviousRow::default();
         let mut starts = Vec::new();
         for row in 0.. {
             if input.at == rows.len() {
@@ -227,7 +227,7 @@ impl IndexBlock {
 pub(super) struct BlockCursor {
     block: Arc<IndexBlock>,
     at: usize,
-    last: Last,
+    last: PreviousRow,
 }
 
 impl BlockCursor {
@@ -250,12 +250,12 @@ impl BlockCursor {
 
 /// The row before, against which the next one is coded.
 #[derive(Clone, Default)]
-struct Last {
+struct PreviousRow {
     path: Vec<u8>,
     numbers: Numbers,
 }
 
-impl Last {
+impl PreviousRow {
     fn write(&mut self, out: &mut Vec<u8>, line: &CatalogLine) {
         let shared = self.path.iter().zip(line.path()).take_while(|(a, b)| a == b).count();
         put_number(out, shared as u64);

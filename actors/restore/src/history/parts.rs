@@ -57,7 +57,7 @@ pub(super) struct IndexedParts {
     /// The sectors without an intact copy, and whether the parts in them can still be read.
     gone: OnceLock<BTreeSet<SectorId>>,
     readable: Mutex<HashMap<PartId, bool>>,
-    targets: Arc<LateTargets>,
+    targets: Arc<LazyTargets>,
     seeker: Arc<Seeker>,
     starts: Cache<PartId, Option<Vec<u8>>>,
     indexes: Cache<PartId, PartIndex>,
@@ -67,12 +67,12 @@ pub(super) struct IndexedParts {
 }
 
 /// Opens the targets when the first part has no local copy.
-struct LateTargets {
+struct LazyTargets {
     connect: LateOpener,
     opener: OnceLock<Result<SectorOpener, Text>>,
 }
 
-impl LateTargets {
+impl LazyTargets {
     fn opener(&self) -> Result<SectorOpener, CatalogError> {
         let opener = self.opener.get_or_init(|| (self.connect)().map_err(|e| chain(&e)));
         Ok(opener.clone().map_err(io::Error::other)?)
@@ -88,7 +88,7 @@ impl IndexedParts {
         connect: LateOpener,
     ) -> Self {
         let closed = if is_owner { BTreeSet::new() } else { state.keyless() };
-        let targets = Arc::new(LateTargets { connect, opener: OnceLock::new() });
+        let targets = Arc::new(LazyTargets { connect, opener: OnceLock::new() });
         let late = targets.clone();
         let seeker = Arc::new(Seeker::new(&home, &table, OPEN_PARTS_LEN, Box::new(move || late.opener())));
         Self {

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 
 use rustix::fs::FileType;
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights};
+use zoneward_sectors::restore::{PrivilegeFilter, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
 use zoneward_sectors::scan::walk::{ScanScope, ScannedEntry};
 use zoneward_sectors::tree::attrs::read_xattrs;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
@@ -41,7 +41,7 @@ pub(super) fn build(
     let current = place.current()?;
     let next = place.next()?;
     let before = if held.is_built { stored.entries(held.version)? } else { None };
-    let mut linking = Linking {
+    let mut linking = LinkPass {
         stored,
         before: CatalogCursor::new(before),
         in_current: current.walk(stored.focus)?,
@@ -96,7 +96,7 @@ fn safeguards(request: &UpdateRequest) -> Safeguards<'static> {
 }
 
 /// The first pass. Afterwards the next tree has all folders, and no wrong file.
-struct Linking<'a> {
+struct LinkPass<'a> {
     stored: &'a SourceCatalogs<'a>,
     /// The catalog that the current tree was built from.
     before: CatalogCursor,
@@ -172,7 +172,7 @@ fn remove(stored: &SourceCatalogs<'_>, next: &DiskTree, at: &[u8]) -> Result<(),
     next.remove(at)
 }
 
-impl Linking<'_> {
+impl LinkPass<'_> {
     /// The entries of the current and the next tree at a path. Extra names before it are deleted from the next tree.
     fn seek(&mut self, path: Option<&[u8]>) -> Result<[Option<Box<ScannedEntry>>; 2], MirrorError> {
         let differs = |at: &[u8]| {
@@ -190,7 +190,7 @@ impl Linking<'_> {
         let mut kind_before = None;
         let mut is_unchanged = false;
         if let Some(mut before) = self.before.find(Some(path), drop)? {
-            let was_restored = self.as_stored || WithoutRights::default().pass(b"", &mut before);
+            let was_restored = self.as_stored || PrivilegeFilter::default().pass(b"", &mut before);
             is_unchanged = was_restored && is_same(&before, entry);
             kind_before = Some(before.meta.kind);
         }

@@ -6,13 +6,13 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::{CheckpointKind, Source};
 use zoneward_model::sources::consistency::SnapshotKind;
-use zoneward_sectors::restore::WithoutRights;
+use zoneward_sectors::restore::PrivilegeFilter;
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_sources::consent::allowed;
 use zoneward_sources::preparation::own_kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::mirrors::MirrorRecords;
 
 use super::PathSample;
@@ -34,7 +34,7 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    pub fn of(home: &Path, source: &Source, folder: &Path) -> Result<Self, HomeError> {
+    pub fn of(home: &Path, source: &Source, folder: &Path) -> Result<Self, StateDirError> {
         let records = MirrorRecords::of(home, source.id);
         let settings = records.settings()?;
         let allows_commands = allowed::first_not_allowed(home, source.id, &source.reading)?.is_none();
@@ -64,7 +64,7 @@ pub struct MirrorExtras {
 impl MirrorExtras {
     pub fn of(zone: &Zone, source: &Source) -> Result<Self, ZoneError> {
         let mut extras = Self::default();
-        let mut filter = WithoutRights::default();
+        let mut filter = PrivilegeFilter::default();
         let opener = zone.opener();
         for entry in zone.catalogs(&opener).entries(&zone.state().base_chain(source.id, CheckpointKind::Incremental))? {
             let mut entry = entry?;

@@ -25,7 +25,7 @@ use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, StateDir, io_at};
+use zoneward_zone::home::{StateDir, StateDirError, io_at};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::chain;
 
@@ -67,8 +67,8 @@ impl From<ZoneError> for ForceQuorumError {
     }
 }
 
-impl From<HomeError> for ForceQuorumError {
-    fn from(e: HomeError) -> Self {
+impl From<StateDirError> for ForceQuorumError {
+    fn from(e: StateDirError) -> Self {
         Self::Zone(e.into())
     }
 }

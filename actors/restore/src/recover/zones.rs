@@ -19,13 +19,13 @@ const HEADERS_MAX: usize = 8;
 const ZONES_MAX: usize = 1000;
 
 #[derive(Debug)]
-pub struct ZoneOn {
+pub struct ZoneOnTarget {
     pub alias: ZoneAlias,
     /// The owner's sealed key files as stored, possibly damaged, without duplicates.
     pub keys: Vec<Vec<u8>>,
 }
 
-impl ZoneOn {
+impl ZoneOnTarget {
     /// The first key file that is not damaged.
     pub fn keyfile(&self) -> Option<OwnerKeyFile> {
         self.keys.iter().find_map(|bytes| OwnerKeyFile::from_bytes(bytes).ok())
@@ -33,7 +33,7 @@ impl ZoneOn {
 }
 
 /// The zones on a target whose aliases start with `beginning`.
-pub fn zones_on(target: &dyn Target, beginning: &str) -> Result<Vec<ZoneOn>, TargetError> {
+pub fn zones_on(target: &dyn Target, beginning: &str) -> Result<Vec<ZoneOnTarget>, TargetError> {
     let mut zones = target.list_zones()?;
     zones.retain(|z| z.to_string().starts_with(beginning));
     if zones.len() > ZONES_MAX {
@@ -56,7 +56,7 @@ pub fn zones_on(target: &dyn Target, beginning: &str) -> Result<Vec<ZoneOn>, Tar
         }
         match failed {
             Some(e) if keys.is_empty() => return Err(e),
-            _ => all.push(ZoneOn { alias, keys }),
+            _ => all.push(ZoneOnTarget { alias, keys }),
         }
     }
     Ok(all)

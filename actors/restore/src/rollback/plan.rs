@@ -17,7 +17,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State, Task};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::path_display::show_path;
-use zoneward_sectors::restore::WithoutRights;
+use zoneward_sectors::restore::PrivilegeFilter;
 use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOptions};
 use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_sources::excludes::own::is_of_rollback;
@@ -266,7 +266,7 @@ fn plan_source(
     let Some(mut root) = root_of(candidate)? else {
         return Ok(Err(t!("it is not in the checkpoint")));
     };
-    if candidate.places.is_foreign(candidate.source.id)? && !WithoutRights::default().pass(b"", &mut root) {
+    if candidate.places.is_foreign(candidate.source.id)? && !PrivilegeFilter::default().pass(b"", &mut root) {
         return Ok(Err(t!("it is a special file (as in /dev) that was backed up by another node")));
     }
     let swap = match swap_of(zone, seq, candidate, &root, others) {

@@ -45,7 +45,7 @@ enum Reason {
 }
 
 /// Walks a tree in the form of a swap's directory. All paths are relative to its root.
-struct Finder<'a> {
+struct PreservedPathFinder<'a> {
     swap: &'a Swap,
     root: PathBuf,
     /// The source and those inside it, each with its path.
@@ -71,7 +71,7 @@ fn is_denied(path: &Path, rights: Access) -> bool {
     access(path, rights) == Err(Errno::ACCESS)
 }
 
-impl<'a> Finder<'a> {
+impl<'a> PreservedPathFinder<'a> {
     fn new(zone: &Zone, checkpoint: CheckpointId, swap: &'a Swap, root: PathBuf) -> Self {
         let state = zone.state();
         let top = swap.only.as_ref().map_or(&[][..], |name| &name.0);
@@ -196,7 +196,7 @@ pub(super) fn preview(
     checkpoint: CheckpointId,
     swap: &Swap,
 ) -> Result<(Vec<Vec<u8>>, bool), RollbackError> {
-    let finder = Finder::new(zone, checkpoint, swap, swap.dir.path());
+    let finder = PreservedPathFinder::new(zone, checkpoint, swap, swap.dir.path());
     let has_gaps = finder.scans.iter().any(|(_, scan)| scan.has_unnamed_gaps());
     let found = finder.run()?.into_iter().filter(|(_, reason)| *reason != Reason::FutureLog);
     Ok((found.map(|(path, _)| path).collect(), has_gaps))
@@ -206,7 +206,11 @@ pub(super) fn preview(
 pub(super) fn before_swap(zone: &Zone, checkpoint: CheckpointId, swap: &mut Swap) -> Result<Vec<Text>, RollbackError> {
     let place = swap.dir.path();
     let staged = swap.kept().join(NEW);
-    let found = Finder { other: Some(staged.clone()), ..Finder::new(zone, checkpoint, swap, place.clone()) }.run()?;
+    let found = PreservedPathFinder {
+        other: Some(staged.clone()),
+        ..PreservedPathFinder::new(zone, checkpoint, swap, place.clone())
+    }
+    .run()?;
     let mut warnings = Vec::new();
     for (path, reason) in found {
         if reason == Reason::FutureLog && metadata_in(&staged, &path).is_none() {
@@ -227,7 +231,9 @@ pub(super) fn before_swap(zone: &Zone, checkpoint: CheckpointId, swap: &mut Swap
 pub(super) fn before_undo(zone: &Zone, checkpoint: CheckpointId, swap: &mut Swap) -> Result<Vec<Text>, RollbackError> {
     let place = swap.dir.path();
     let replaced = swap.kept().join(OLD);
-    let found = Finder { counts_unread: false, ..Finder::new(zone, checkpoint, swap, place.clone()) }.run()?;
+    let found =
+        PreservedPathFinder { counts_unread: false, ..PreservedPathFinder::new(zone, checkpoint, swap, place.clone()) }
+            .run()?;
     let mut warnings = Vec::new();
     for (path, reason) in found {
         // A replaced file of the same name has to come back.
@@ -251,7 +257,11 @@ pub(super) fn among_replaced(
     if !root.is_dir() {
         return Ok(Vec::new());
     }
-    let mut found = Finder { counts_unread: !is_undone, ..Finder::new(zone, checkpoint, swap, root.clone()) }.run()?;
+    let mut found = PreservedPathFinder {
+        counts_unread: !is_undone,
+        ..PreservedPathFinder::new(zone, checkpoint, swap, root.clone())
+    }
+    .run()?;
     found.retain(|(_, reason)| *reason != Reason::FutureLog);
     // These are staged versions of paths that stayed.
     found.retain(|(path, _)| !is_undone || !swap.spared.contains(&PathBytes(path.clone())));

@@ -57,7 +57,7 @@ pub(super) fn failed<E: Into<io::Error>>(what: &'static str, path: &Path) -> imp
 }
 
 /// The open directories of one swap, or of one of its held subfolders.
-struct Sides {
+struct SwapDirs {
     dir: PathBuf,
     /// The subfolder's path in the swap's directory.
     below: Vec<u8>,
@@ -67,7 +67,7 @@ struct Sides {
     new: OwnedFd,
 }
 
-impl Sides {
+impl SwapDirs {
     fn open(swap: &Swap) -> Result<Self, RollbackError> {
         let dir = swap.dir.path();
         let kept = swap.kept();
@@ -170,7 +170,7 @@ pub(super) fn hold_dir(dir: BorrowedFd<'_>, name: &[u8]) -> rustix::io::Result<O
 }
 
 /// Restores the mode of a directory that was made writable for its rename, on whichever side a crash has left it.
-fn close_again(sides: &Sides, ajar: &UnlockedDir) -> io::Result<()> {
+fn close_again(sides: &SwapDirs, ajar: &UnlockedDir) -> io::Result<()> {
     for side in [ajar.to, ajar.from] {
         match open_beneath(sides.fd(side), &ajar.name.0, OFlags::PATH | OFlags::DIRECTORY, Mode::empty()) {
             Ok(fd) if rustix::fs::fstat(&fd)?.st_ino == ajar.ino => return set_mode(&fd, ajar.mode),
@@ -285,7 +285,7 @@ fn carry(
     effects: &mut SwapEffects<'_>,
 ) -> Result<(), RollbackError> {
     let swap = swap_mut(intent_log, index)?;
-    let sides = Sides::open(swap)?;
+    let sides = SwapDirs::open(swap)?;
     if let Some(ajar) = &swap.ajar {
         close_again(&sides, ajar).map_err(failed("close", &sides.dir.join(ajar.name.path())))?;
     }
@@ -312,7 +312,7 @@ fn sync_all(dir: &OwnedFd) -> io::Result<()> {
 fn carry_entries(
     intent_log: &mut RollbackLog,
     index: usize,
-    sides: &Sides,
+    sides: &SwapDirs,
     (from, to): (SwapSide, SwapSide),
     effects: &mut SwapEffects<'_>,
 ) -> Result<(), RollbackError> {
@@ -339,7 +339,7 @@ fn carry_entries(
 fn carry_one(
     intent_log: &mut RollbackLog,
     index: usize,
-    sides: &Sides,
+    sides: &SwapDirs,
     name: &CStr,
     (from, to): (SwapSide, SwapSide),
     effects: &mut SwapEffects<'_>,
@@ -388,7 +388,7 @@ fn is_closed(dir: BorrowedFd<'_>, name: &CStr) -> bool {
 fn carry_closed(
     intent_log: &mut RollbackLog,
     index: usize,
-    sides: &Sides,
+    sides: &SwapDirs,
     name: &CStr,
     (from, to): (SwapSide, SwapSide),
     effects: &mut SwapEffects<'_>,

@@ -6,7 +6,7 @@
 
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp};
 
-use super::Speaker;
+use super::BranchSource;
 
 /// SMB gives 1601 for a time that it does not know.
 pub(crate) fn is_undated(meta: &Meta) -> bool {
@@ -42,7 +42,7 @@ pub(crate) fn made_up_folder(path: Vec<u8>, (uid, gid): (u32, u32), time: Stamp)
     }
 }
 
-impl Speaker {
+impl BranchSource {
     /// The time of its backup.
     pub(super) fn read_at(&self) -> Stamp {
         stamp(self.looked.last().0)

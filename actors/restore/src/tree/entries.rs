@@ -16,7 +16,7 @@ use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 
 use super::logs::LogMatcher;
 use super::scanned_paths::ScanTime;
-use super::{PathVerdict, Speaker, below, join, speaks_for};
+use super::{BranchSource, PathVerdict, below, join, speaks_for};
 
 pub(super) const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
 
@@ -88,7 +88,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> Cursor<I> {
 
     /// This source's verdict on a path at or before its next entry. `seek::context_in` must supply each entry that
     /// this looks at.
-    fn verdict(&self, speaker: &Speaker, path: &[u8], is_dir: bool) -> PathVerdict {
+    fn verdict(&self, speaker: &BranchSource, path: &[u8], is_dir: bool) -> PathVerdict {
         let next = self.head.as_ref().map(|(place, _)| &place[..]);
         if next == Some(path) {
             return PathVerdict::Holds;
@@ -162,7 +162,7 @@ fn common<'p>(a: &[u8], b: &'p [u8]) -> &'p [u8] {
 
 /// The entries of a branch in path order. Each path comes once, from the source that scanned it last.
 pub struct BranchEntries<I = MergedEntries> {
-    speakers: Arc<Vec<Speaker>>,
+    speakers: Arc<Vec<BranchSource>>,
     cursors: Vec<Cursor<I>>,
     /// Only entries at or below this path are returned, with paths relative to it.
     top: Vec<u8>,
@@ -175,9 +175,9 @@ pub struct BranchEntries<I = MergedEntries> {
 }
 
 /// A source's verdict on one path, and when it last saw that path.
-struct Sighting<'a> {
+struct PathObservation<'a> {
     by: usize,
-    speaker: &'a Speaker,
+    speaker: &'a BranchSource,
     verdict: PathVerdict,
     saw: Option<ScanTime>,
 }
@@ -196,7 +196,7 @@ impl<I> std::fmt::Debug for BranchEntries<I> {
 }
 
 impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
-    pub(super) fn new(speakers: Arc<Vec<Speaker>>, top: &[u8], chains: Vec<I>) -> Self {
+    pub(super) fn new(speakers: Arc<Vec<BranchSource>>, top: &[u8], chains: Vec<I>) -> Self {
         let cursor = |entries| Cursor { entries, head: None, last: None, links: Links::default() };
         let cursors = chains.into_iter().map(cursor).collect();
         Self {
@@ -215,7 +215,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
         let mut sightings = Vec::with_capacity(verdicts.len());
         for (by, (speaker, verdict)) in self.speakers.iter().zip(verdicts).enumerate() {
             let saw = speaker.looked.saw(below(path, &speaker.at));
-            sightings.push(Sighting { by, speaker, verdict: *verdict, saw });
+            sightings.push(PathObservation { by, speaker, verdict: *verdict, saw });
         }
         sightings.sort_by_key(|sighting| std::cmp::Reverse(sighting.speaker.rank(sighting.saw)));
         let latest_first: Vec<PathVerdict> = sightings.iter().map(|sighting| sighting.verdict).collect();
@@ -241,7 +241,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
             return by;
         }
         let speaker = &self.speakers[by];
-        let saw = |source: &Speaker| source.looked.saw(below(path, &source.at));
+        let saw = |source: &BranchSource| source.looked.saw(below(path, &source.at));
         let mut widest = by;
         let mut shortest_len = usize::MAX;
         for (i, (other, verdict)) in self.speakers.iter().zip(verdicts).enumerate() {

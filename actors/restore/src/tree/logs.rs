@@ -11,7 +11,7 @@ use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent};
 use zoneward_zone::catalogs::Catalogs;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
-use super::Speaker;
+use super::BranchSource;
 
 /// Finds the logs of a branch that do not fit their databases.
 pub(super) struct LogMatcher {
@@ -33,7 +33,7 @@ pub(super) fn database_of(path: &[u8]) -> Option<&[u8]> {
 }
 
 /// If this source is named like a log: the database that is a source beside it. `backup data/*` makes such pairs.
-fn beside(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speaker: &Speaker) -> Option<DatabaseSource> {
+fn beside(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speaker: &BranchSource) -> Option<DatabaseSource> {
     let state = catalogs.state;
     let path = database_of(&speaker.held.path)?;
     let tasks = &state.checkpoints.get(&checkpoint)?.tasks;
@@ -48,7 +48,7 @@ fn beside(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speaker: &Speaker) -
 
 impl LogMatcher {
     /// `None` if no log of these sources can meet another's database.
-    pub fn of(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speakers: &[Speaker]) -> Option<Self> {
+    pub fn of(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speakers: &[BranchSource]) -> Option<Self> {
         let beside: Vec<_> = speakers.iter().map(|speaker| beside(catalogs, checkpoint, speaker)).collect();
         let may_meet = beside.len() > 1 || beside.iter().any(Option::is_some);
         if !may_meet {

@@ -18,7 +18,7 @@ use zoneward_zone::catalogs::{self, CatalogsError, LayerLines};
 use super::entries::CACHE_TAG;
 use super::logs::database_of;
 use super::relink::{RelinkedEntries, holder_of};
-use super::{Branch, BranchEntries, Speaker, below, from_base, join};
+use super::{Branch, BranchEntries, BranchSource, below, from_base, join};
 
 pub type SelectedEntries<'a> = BranchEntries<catalogs::CatalogEntries<'a>>;
 
@@ -71,7 +71,7 @@ pub(crate) fn run_of(mut entries: Vec<Entry>) -> LayerLines {
 
 /// A branch whose catalogs are open for seeking. A *place* is a path in the whole tree.
 pub(crate) struct OpenBranch {
-    speakers: Arc<Vec<Speaker>>,
+    speakers: Arc<Vec<BranchSource>>,
     chains: Vec<SeekChain>,
 }
 
@@ -90,7 +90,7 @@ impl Branch {
 }
 
 impl OpenBranch {
-    fn sides(&self) -> impl Iterator<Item = (&Speaker, &SeekChain)> {
+    fn sides(&self) -> impl Iterator<Item = (&BranchSource, &SeekChain)> {
         self.speakers.iter().zip(&self.chains)
     }
 
@@ -201,7 +201,7 @@ impl OpenBranch {
 
     /// The time of its newest backup.
     pub fn read_at(&self) -> Stamp {
-        self.speakers.iter().map(Speaker::read_at).max().unwrap_or_default()
+        self.speakers.iter().map(BranchSource::read_at).max().unwrap_or_default()
     }
 
     /// The file of the hard link that a row holds.

@@ -18,7 +18,7 @@ use zoneward_zone::errors::ZoneError;
 
 /// A mass change of files that do not look corrupted.
 #[derive(Clone, Copy, Debug)]
-pub struct OtherChange {
+pub struct UnexplainedMassChange {
     pub files: u64,
     pub before: LastGood,
 }
@@ -49,7 +49,7 @@ pub(super) fn beside_corruption(
     zone: &Zone,
     alarm: &Alarm,
     found: &RansomwareDamage,
-) -> Result<Option<OtherChange>, ZoneError> {
+) -> Result<Option<UnexplainedMassChange>, ZoneError> {
     let all = zone.state().readings(alarm.source);
     let Some((checkpoint, before)) = before_mass_change(zone.state(), alarm, &all) else { return Ok(None) };
     let Some((_, newest)) = all.last() else { return Ok(None) };
@@ -82,7 +82,7 @@ pub(super) fn beside_corruption(
         return Ok(None);
     }
     let before = LastGood { seq: checkpoint.seq, at_ms: before.as_of_ms, is_moment: false };
-    Ok(Some(OtherChange { files: changed, before }))
+    Ok(Some(UnexplainedMassChange { files: changed, before }))
 }
 
 /// Whether so many `changed` files, beside the `same` ones, are too many for normal work. Neither number counts

@@ -398,7 +398,7 @@ impl SecretPaths {
 }
 
 fn secret_paths_in(zone: &Zone, checkpoint: CheckpointId, held: &HeldSource) -> Result<SecretPaths, ZoneError> {
-    let mut finder = state_dirs::HomeFinder::default();
+    let mut finder = state_dirs::StateDirFinder::default();
     for reported in region_of(zone, &zone.opener(), checkpoint, held)? {
         finder.see(&reported?.entry.path);
     }

@@ -22,7 +22,7 @@ use zoneward_sectors::kernel::rename_free;
 use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
+    PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry,
 };
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
@@ -214,7 +214,7 @@ fn restore_beside(
     let opener = from.opener();
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
     let around = rustix::fs::stat(dir).map_err(|e| failed("cannot inspect", dir)(e.into()))?;
-    let filter = WithoutRights::owned_by(around.st_uid, around.st_gid);
+    let filter = PrivilegeFilter::owned_by(around.st_uid, around.st_gid);
     let safeguards = Safeguards {
         foreign: ForeignParts { filter, ..ForeignParts::all_if(!as_stored, &name) },
         fetched: Vec::new(),

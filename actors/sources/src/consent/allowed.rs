@@ -18,7 +18,7 @@ use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 use zoneward_zone::device_records::DeviceConsent;
 use zoneward_zone::home::allowlist::Consent;
 use zoneward_zone::home::mirrors::MirrorRecords;
-use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::home::{StateDirError, files, io_at};
 use zoneward_zone::storage::store_mark;
 
 use crate::ReadingDevice;
@@ -30,7 +30,7 @@ fn list(home: &Path) -> PathBuf {
     files::ALLOWED_COMMANDS.path(home)
 }
 
-fn read(home: &Path) -> Result<BTreeSet<String>, HomeError> {
+fn read(home: &Path) -> Result<BTreeSet<String>, StateDirError> {
     let path = list(home);
     match files::ALLOWED_COMMANDS.read(home) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect()),
@@ -49,12 +49,12 @@ fn command_lines(source: SourceId, reading: &ReadOptions) -> Vec<String> {
 }
 
 /// Lets this node run the commands of a source as they are now.
-pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(), HomeError> {
+pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(), StateDirError> {
     add(home, command_lines(source, reading))
 }
 
 /// Lets this node run commands that a user has entered here. Those of another node's source wait for [`take_over`].
-pub fn allow_typed(home: &Path, me: NodeId, source: &Source, typed: &ReadOptions) -> Result<(), HomeError> {
+pub fn allow_typed(home: &Path, me: NodeId, source: &Source, typed: &ReadOptions) -> Result<(), StateDirError> {
     add_typed(home, me, source, command_lines(source.id, typed))
 }
 
@@ -64,7 +64,7 @@ fn add_typed(
     me: NodeId,
     source: &Source,
     lines: impl IntoIterator<Item = String>,
-) -> Result<(), HomeError> {
+) -> Result<(), StateDirError> {
     if source.is_on(me) {
         return add(home, lines);
     }
@@ -77,7 +77,7 @@ fn for_another(line: &str) -> String {
 }
 
 /// Allows all that was entered here for a source, when a user here moves it to this node.
-pub fn take_over(home: &Path, source: &Source) -> Result<(), HomeError> {
+pub fn take_over(home: &Path, source: &Source) -> Result<(), StateDirError> {
     let all = read(home)?;
     let mut lines = command_lines(source.id, &source.reading);
     lines.extend(workload_lines(source));
@@ -105,7 +105,7 @@ fn workload_lines(source: &Source) -> [String; 2] {
 }
 
 /// Lets this node drill a workload, and read it if it is this node's. That holds until its address or login changes.
-pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
+pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), StateDirError> {
     let mut lines = vec![workload_line(source, WorkloadUse::Drill)];
     if source.is_on(me) {
         lines.push(workload_line(source, WorkloadUse::Read));
@@ -114,11 +114,11 @@ pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), Ho
 }
 
 /// Allows a workload whose settings a user has entered here. That of another node waits for [`take_over`].
-pub fn allow_typed_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
+pub fn allow_typed_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), StateDirError> {
     add_typed(home, me, source, workload_lines(source))
 }
 
-pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), HomeError> {
+pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), StateDirError> {
     let mut all = read(home)?;
     for line in workload_lines(source) {
         all.remove(&for_another(&line));
@@ -128,7 +128,7 @@ pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), HomeError> 
 }
 
 /// Whether a workload is allowed for a purpose. Consent to read it includes consent to drill it.
-pub fn has_workload(home: &Path, source: &Source, purpose: WorkloadUse) -> Result<bool, HomeError> {
+pub fn has_workload(home: &Path, source: &Source, purpose: WorkloadUse) -> Result<bool, StateDirError> {
     let all = read(home)?;
     Ok(all.contains(&workload_line(source, purpose)) || all.contains(&workload_line(source, WorkloadUse::Read)))
 }
@@ -143,7 +143,7 @@ pub fn permit(state: &State, device: NodeId, source: &Source) -> Digest {
 }
 
 /// This node's sources that are allowed here, with all their commands. No link is followed, so no share can hang.
-pub fn in_force(here: ReadingDevice<'_>) -> Result<Vec<&Source>, HomeError> {
+pub fn in_force(here: ReadingDevice<'_>) -> Result<Vec<&Source>, StateDirError> {
     let ReadingDevice { home, state, node: me } = here;
     let lines = read(home)?;
     let paths = Consent { home, state, me }.paths()?;
@@ -179,7 +179,7 @@ pub fn disk_permit(path: &str) -> Digest {
 
 /// The consent that this node signs for its successor. Each part rests on its state directory or its disks, never on
 /// the state alone.
-pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, HomeError> {
+pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, StateDirError> {
     let ReadingDevice { home, state, node: me } = here;
     let mut leave = DeviceConsent::default();
     for source in in_force(here)? {
@@ -217,7 +217,7 @@ pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, HomeError> {
 }
 
 /// Release 0.3 had one line for both purposes. For the workloads of other nodes it now allows only drills.
-pub fn narrow_older_lines(home: &Path, me: NodeId, state: &State) -> Result<(), HomeError> {
+pub fn narrow_older_lines(home: &Path, me: NodeId, state: &State) -> Result<(), StateDirError> {
     let before = read(home)?;
     let mut all = before.clone();
     for source in state.sources.values() {
@@ -240,11 +240,11 @@ fn notice_line(words: &[String]) -> String {
 }
 
 /// Lets this node pass notifications to a program with these arguments.
-pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), HomeError> {
+pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), StateDirError> {
     add(home, [notice_line(words)])
 }
 
-pub fn is_allowed_for_notices(home: &Path, words: &[String]) -> Result<bool, HomeError> {
+pub fn is_allowed_for_notices(home: &Path, words: &[String]) -> Result<bool, StateDirError> {
     Ok(read(home)?.contains(&notice_line(words)))
 }
 
@@ -254,11 +254,11 @@ fn setup_line(token: Digest) -> String {
 }
 
 /// Lets an API token list this node's folders and name new targets, for which this node calls servers and starts `ssh`.
-pub fn allow_for_setup(home: &Path, token: Digest) -> Result<(), HomeError> {
+pub fn allow_for_setup(home: &Path, token: Digest) -> Result<(), StateDirError> {
     add(home, [setup_line(token)])
 }
 
-pub fn is_allowed_for_setup(home: &Path, token: Digest) -> Result<bool, HomeError> {
+pub fn is_allowed_for_setup(home: &Path, token: Digest) -> Result<bool, StateDirError> {
     Ok(read(home)?.contains(&setup_line(token)))
 }
 
@@ -267,7 +267,7 @@ fn put_back_line() -> String {
 }
 
 /// Allows or forbids other nodes to request restores into this node's sources.
-pub fn let_others_put_back(home: &Path, may: bool) -> Result<(), HomeError> {
+pub fn let_others_put_back(home: &Path, may: bool) -> Result<(), StateDirError> {
     if may {
         return add(home, [put_back_line()]);
     }
@@ -276,11 +276,11 @@ pub fn let_others_put_back(home: &Path, may: bool) -> Result<(), HomeError> {
     write(home, all)
 }
 
-pub fn others_may_put_back(home: &Path) -> Result<bool, HomeError> {
+pub fn others_may_put_back(home: &Path) -> Result<bool, StateDirError> {
     Ok(read(home)?.contains(&put_back_line()))
 }
 
-fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeError> {
+fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), StateDirError> {
     let mut all = read(home)?;
     let before = all.len();
     all.extend(lines);
@@ -296,7 +296,7 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
     write(home, all)
 }
 
-fn write(home: &Path, all: BTreeSet<String>) -> Result<(), HomeError> {
+fn write(home: &Path, all: BTreeSet<String>) -> Result<(), StateDirError> {
     let text: String = all.into_iter().map(|line| line + "\n").collect();
     files::ALLOWED_COMMANDS.write(home, text.as_bytes())
 }
@@ -306,7 +306,7 @@ pub fn first_not_allowed(
     home: &Path,
     source: SourceId,
     reading: &ReadOptions,
-) -> Result<Option<&'static str>, HomeError> {
+) -> Result<Option<&'static str>, StateDirError> {
     if reading.commands().next().is_none() {
         return Ok(None);
     }

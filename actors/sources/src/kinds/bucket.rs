@@ -31,7 +31,7 @@ use self::compare::BucketComparison;
 use self::fetch::ObjectFetcher;
 use self::listing::BucketListing;
 use crate::consent::admission::AdmissionChecks;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::shared::workload;
 use crate::preparation::{PreparedFolder, begin_workload, end_workload};
@@ -169,8 +169,8 @@ impl SourceKind for BucketKind {
         Ok(Box::new(Listed { source: source.clone(), prepared, objects, listing, facts, failure: Arc::default() }))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Files
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Files
     }
 
     fn stored_facts(&self, zone: &Zone, _: &Checkpoint, source: &Source) -> Result<Option<SourceFacts>, ZoneError> {

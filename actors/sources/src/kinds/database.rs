@@ -35,10 +35,10 @@ use zoneward_zone::util::log::chain;
 
 use self::load::DatabaseLoad;
 use self::server::DatabaseServer;
-use self::site::{CopyFolder, ToolCall, ToolSite};
+use self::site::{TestInstanceDir, ToolCall, ToolSite};
 use crate::consent::admission::AdmissionChecks;
 use crate::excludes::left_out;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, CleaningDepth, LeavingSources, SourceKind};
 use crate::kinds::database::log_archive::slots;
 use crate::kinds::docker::pause::is_settling;
@@ -150,7 +150,7 @@ trait DatabaseEngine: Sync {
     fn members(&self, server: &DatabaseServer, about: &DatabaseAbout) -> Result<Vec<DumpMember>>;
 
     /// Makes an empty data folder, and returns the call that serves it on the folder's socket alone.
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, stored: &stored::StoredDump) -> Result<ToolCall>;
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, stored: &stored::StoredDump) -> Result<ToolCall>;
 
     /// The stored settings that decide whether a dump loads, as further options for the call of `set_up`.
     fn load_settings(&self, _: &stored::StoredDump) -> Result<Vec<String>> {
@@ -245,11 +245,11 @@ impl SourceKind for DatabaseKind {
         Ok(Box::new(dump))
     }
 
-    fn nature(&self, source: &Source) -> SourceNature {
+    fn nature(&self, source: &Source) -> ComparisonKind {
         match source.workload() {
-            _ if source.continuous => SourceNature::Log,
-            Some(Workload::Database(DatabaseFamily::Redis)) => SourceNature::UnorderedDump,
-            _ => SourceNature::Dump,
+            _ if source.continuous => ComparisonKind::Log,
+            Some(Workload::Database(DatabaseFamily::Redis)) => ComparisonKind::UnorderedDump,
+            _ => ComparisonKind::Dump,
         }
     }
 

@@ -22,7 +22,7 @@ use zoneward_zone::util::log::chain;
 use self::free::{ExaminedDisk, FreeSpace, UsedBlocks};
 use self::salvage::{LostRanges, SalvagingDisk};
 use crate::consent::admission::AdmissionChecks;
-use crate::facts::{SourceFacts, SourceNature, birth_of};
+use crate::facts::{ComparisonKind, SourceFacts, birth_of};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::shapes::images::{Image, ImageHold, Images, OpenedImages};
 use crate::kinds::shared::image::Result;
@@ -101,8 +101,8 @@ impl SourceKind for Disk {
         ))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Images
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Images
     }
 
     fn stored_facts(

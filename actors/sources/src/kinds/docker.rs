@@ -27,7 +27,7 @@ use self::project::Project;
 use self::sizes::RootSizes;
 use crate::consent::admission::AdmissionChecks;
 use crate::excludes::left_out;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::shared::tool::WaitLimits;
 use crate::preparation::begin_workload;
@@ -74,8 +74,8 @@ impl SourceKind for Docker {
         Ok(Box::new(Passes::new(pass, source, prepared, project)?))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Files
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Files
     }
 
     fn stored_facts(

@@ -24,7 +24,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 pub use self::sanity_check::require_present;
 use self::tree::FolderTree;
 use crate::consent::admission::AdmissionChecks;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, CleaningDepth, LeavingSources, SourceKind};
 use crate::lookup::place_of;
 use crate::preparation::snapshot;
@@ -56,8 +56,8 @@ impl SourceKind for Folder {
             .map(|tree| Box::new(tree) as ReadySource)
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Files
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Files
     }
 
     fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<SourceFacts>, ZoneError> {

@@ -23,10 +23,10 @@ use zoneward_sectors::pack::PackTask;
 use zoneward_sectors::scan::diff::DiffCounts;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{HomeError, HomeFile, files, io_at};
+use zoneward_zone::home::{HomeFile, StateDirError, files, io_at};
 
 use crate::consent::admission::AdmissionChecks;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::folder::tree::FolderTree;
 use crate::ready::{ReadySource, SourceChanges, SourceShape, SourceVerdict};
@@ -84,7 +84,7 @@ pub fn point_at(
     folder: &Path,
     taken_ms: u64,
     stamps: &[FolderStamp],
-) -> Result<(), HomeError> {
+) -> Result<(), StateDirError> {
     let notes = files::OLD_BACKUPS.path(home);
     fsx::create_dir_all(&notes, 0o700).map_err(io_at("make", &notes))?;
     file(home, source).store(&Note {
@@ -123,8 +123,8 @@ impl SourceKind for Import {
         Ok(Box::new(OldTree { tree: FolderTree::of_old_backup(pass, source, folder)?, stamps }))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Files
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Files
     }
 
     fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<SourceFacts>, ZoneError> {

@@ -41,7 +41,7 @@ pub use self::ledger::{Unfinished, stuck_files};
 pub use self::patterns::{WINDOWS_CACHES, too_wide_excludes, usual_excludes};
 use crate::consent::admission::AdmissionChecks;
 use crate::excludes::own::stores;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, CleaningDepth, LeavingSources, SourceKind};
 use crate::kinds::bucket::{excludes, seal_id};
 use crate::kinds::shared::tool::WaitLimits;
@@ -186,8 +186,8 @@ impl SourceKind for RemoteKind {
         Ok(Box::new(RemoteFiles::new(pass, source, prepared, line, excludes)))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Files
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Files
     }
 
     fn stored_facts(&self, zone: &Zone, _: &Checkpoint, source: &Source) -> Result<Option<SourceFacts>, ZoneError> {

@@ -11,7 +11,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use crate::Pass;
 use crate::consent::admission::AdmissionChecks;
-use crate::facts::{SourceFacts, SourceNature};
+use crate::facts::{ComparisonKind, SourceFacts};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::shapes::dump::{CheckedStream, Dump, DumpMember};
 use crate::kinds::shared::tool::{Tool, WaitLimits};
@@ -54,8 +54,8 @@ impl SourceKind for Stream {
         Ok(Box::new(Dump::new(pass, source, prepared, vec![file])))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Dump
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Dump
     }
 
     /// A stream has only its bytes.

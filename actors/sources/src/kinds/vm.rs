@@ -29,7 +29,7 @@ use zoneward_zone::util::log::chain;
 use crate::consent::admission::AdmissionChecks;
 use crate::consent::allowed;
 use crate::excludes::left_out;
-use crate::facts::{SourceFacts, SourceNature, birth_of};
+use crate::facts::{ComparisonKind, SourceFacts, birth_of};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::kinds::qemu::leftover::{TIDY_S, tidy};
 pub use crate::kinds::qemu::libvirt::URIS;
@@ -76,8 +76,8 @@ impl SourceKind for Vm {
         Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
     }
 
-    fn nature(&self, _: &Source) -> SourceNature {
-        SourceNature::Images
+    fn nature(&self, _: &Source) -> ComparisonKind {
+        ComparisonKind::Images
     }
 
     /// A restored machine has new ids, so only its content identifies it.
@@ -268,7 +268,7 @@ impl VmBackup {
     }
 
     fn of_stopped(&self, machine: &Machine) -> Result<OpenedImages> {
-        let mut stopped = Stopped { disks: Vec::new(), scratch: Scratch::new(self.node)? };
+        let mut stopped = OfflineDisks { disks: Vec::new(), scratch: Scratch::new(self.node)? };
         let mut images = Vec::new();
         let folder = stopped.scratch.private_folder()?;
         for (i, disk) in machine.disks.iter().enumerate() {
@@ -282,12 +282,12 @@ impl VmBackup {
 }
 
 /// The disks of a machine that is off.
-struct Stopped {
+struct OfflineDisks {
     disks: Vec<BlockDevice>,
     scratch: Scratch,
 }
 
-impl ImageHold for Stopped {
+impl ImageHold for OfflineDisks {
     fn check(&mut self) -> Result<()> {
         self.disks.iter_mut().try_for_each(BlockDevice::check)
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use zoneward_model::records::Task;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::restore::InOrder;
+use zoneward_sectors::restore::SequentialFileReader;
 use zoneward_sectors::tree::entry::Extent;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -58,7 +58,7 @@ impl Turnover {
 /// The percent of a dump's short pieces that the next one lacks. This reads both in full. One changed row in each chunk
 /// makes all chunks new, but few such pieces.
 pub(super) fn rewritten_percent(zone: &Zone, old: &Task, new: &Task) -> Result<u64, ZoneError> {
-    let mut pieces = Pieces::of_len(old.stats.bytes);
+    let mut pieces = ContentSampler::of_len(old.stats.bytes);
     let mut sample = HashSet::new();
     each_stretch(zone, old, |bytes| pieces.take(bytes, |piece| _ = sample.insert(piece)))?;
     let all = sample.len().max(1);
@@ -67,13 +67,13 @@ pub(super) fn rewritten_percent(zone: &Zone, old: &Task, new: &Task) -> Result<u
 }
 
 /// Samples the runs of 16 bytes in a stream by their content, at any offset.
-struct Pieces {
+struct ContentSampler {
     last: u128,
     /// The runs with a hash up to this are in the sample.
     hash_max: u64,
 }
 
-impl Pieces {
+impl ContentSampler {
     fn of_len(len: u64) -> Self {
         Self { last: 0, hash_max: u64::MAX / (len / PIECES_MAX + 1) }
     }
@@ -94,7 +94,9 @@ impl Pieces {
 fn each_stretch(zone: &Zone, task: &Task, mut tell: impl FnMut(&[u8])) -> Result<(), ZoneError> {
     let opener = Arc::new(zone.opener());
     for entry in zone.catalogs(&opener).entries(&task.layers)? {
-        for stretch in InOrder::new(opener.clone(), *zone.keys().fingerprint_key(), entry?.extents, AHEAD_LEN) {
+        for stretch in
+            SequentialFileReader::new(opener.clone(), *zone.keys().fingerprint_key(), entry?.extents, AHEAD_LEN)
+        {
             tell(&stretch?);
         }
     }
@@ -128,7 +130,7 @@ mod tests {
         };
         let dump = String::from_iter((0..4000).map(row));
         let mut sample = HashSet::new();
-        Pieces::of_len(1 << 20).take(dump.as_bytes(), |piece| _ = sample.insert(piece));
+        ContentSampler::of_len(1 << 20).take(dump.as_bytes(), |piece| _ = sample.insert(piece));
         sample
     }
 

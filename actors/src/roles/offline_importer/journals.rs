@@ -3,7 +3,7 @@
 //!
 //! One node is responsible. It records the journals that it finds on the targets, has them compacted, and deletes them
 //! once the backup is published. Listing targets costs requests and wakes disks. So it searches when the
-//! [`SearchOccasion`] has changed, and otherwise only after long pauses.
+//! [`SearchTrigger`] has changed, and otherwise only after long pauses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const COMPACT_AGAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The facts whose change calls for a new search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SearchOccasion {
+pub(super) struct SearchTrigger {
     /// The nodes that do not maintain their journals now.
     writers: BTreeSet<NodeId>,
     /// The sources whose journals another node has to compact.
@@ -49,7 +49,7 @@ type CompactionWork = (Vec<JournalRecord>, BTreeSet<SourceId>);
 #[derive(Debug, Default)]
 pub(super) struct JournalMemory {
     silent_since: BTreeMap<NodeId, Instant>,
-    searched: Option<(SearchOccasion, Instant)>,
+    searched: Option<(SearchTrigger, Instant)>,
     /// When a search that failed, or whose compaction could not begin, is retried.
     again: Option<Instant>,
     /// The last compaction that was begun.
@@ -64,7 +64,7 @@ impl JournalMemory {
         self.silent_since.get(&id).map(Instant::elapsed).filter(|silence| *silence >= SILENCE_MIN).map(millis)
     }
 
-    fn occasion(&self, state: &State) -> SearchOccasion {
+    fn occasion(&self, state: &State) -> SearchTrigger {
         let available =
             state.targets_in_reach(&|id| self.silent_ms(id)).into_iter().filter_map(|id| state.targets.get(&id));
         let targets: BTreeMap<TargetId, bool> = available.map(|target| (target.id, target.leaving)).collect();
@@ -93,11 +93,11 @@ impl JournalMemory {
             heads.extend(targets.keys().map(|id| Some(state.targets.get(id)?.pointer?.n)));
         }
         writers.extend(open);
-        SearchOccasion { writers, orphans, targets, heads }
+        SearchTrigger { writers, orphans, targets, heads }
     }
 
     /// True if this occasion has not been searched for yet, or if its search is to be repeated.
-    fn is_new(&self, occasion: &SearchOccasion) -> bool {
+    fn is_new(&self, occasion: &SearchTrigger) -> bool {
         let Some((last, searched_at)) = &self.searched else { return true };
         if last != occasion {
             return true;
@@ -123,11 +123,11 @@ fn is_responsible(node: &RunningNode, state: &State) -> bool {
 }
 
 /// The available servers. A disk is not woken to see whether an absent node has written more.
-fn servers(state: &State, occasion: &SearchOccasion) -> Vec<TargetId> {
+fn servers(state: &State, occasion: &SearchTrigger) -> Vec<TargetId> {
     occasion.targets.keys().copied().filter(|id| state.targets.get(id).is_some_and(|t| !t.is_disk())).collect()
 }
 
-pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) -> Option<SearchOccasion> {
+pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) -> Option<SearchTrigger> {
     let mut memory = node.importer.journals.lock();
     memory.silent_since.retain(|id, _| silent.contains(id));
     for id in silent {
@@ -151,7 +151,7 @@ pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) 
     if memory.is_new(&occasion) || (may_write_on && is_listing_old) { Some(occasion) } else { None }
 }
 
-pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Result<(), ZoneError> {
+pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchTrigger) -> Result<(), ZoneError> {
     let is_new = {
         let mut memory = node.importer.journals.lock();
         let is_new = memory.is_new(&occasion);
@@ -194,7 +194,7 @@ pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Resul
     memory.again = if is_done { None } else { Some(Instant::now() + AGAIN) };
     // The search itself may have changed the records, but not the heads that it has seen.
     let heads = if after.heads.is_empty() { Vec::new() } else { occasion.heads };
-    memory.searched = Some((SearchOccasion { heads, ..after }, Instant::now()));
+    memory.searched = Some((SearchTrigger { heads, ..after }, Instant::now()));
     Ok(())
 }
 
@@ -205,8 +205,8 @@ mod tests {
     #[test]
     fn a_search_is_repeated_only_for_another_occasion_or_a_due_retry() {
         let now = Instant::now();
-        let same = SearchOccasion::default();
-        let other = SearchOccasion { writers: [NodeId([1; 16])].into(), ..SearchOccasion::default() };
+        let same = SearchTrigger::default();
+        let other = SearchTrigger { writers: [NodeId([1; 16])].into(), ..SearchTrigger::default() };
         assert!(JournalMemory::default().is_new(&same));
         for (again, is_retried) in [(None, false), (Some(now), true), (Some(now + COMPACT_AGAIN), false)] {
             let memory = JournalMemory { searched: Some((same.clone(), now)), again, ..JournalMemory::default() };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_model::commands::Command;
-use zoneward_model::planning::backup_queue::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
+use zoneward_model::planning::backup_queue::{self, FollowUpCheckpoint, NodeReadiness, OFF_MS};
 use zoneward_model::planning::parallel;
 use zoneward_model::records::State;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
@@ -25,35 +25,35 @@ use crate::node::{NodeReport, RunningNode};
 const RETURNED_EVERY: Duration = Duration::from_secs(5);
 
 /// Whether a node can back up now, judged by the nodes' reports.
-pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId, off_ms: u64) -> DeviceFitness {
+pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId, off_ms: u64) -> NodeReadiness {
     // The asking node's own report dates the round. A reader that was delayed since then must not consider all nodes
     // offline.
     let asked_ms = reports.values().map(|r| r.at_ms).filter(|at_ms| *at_ms <= now_ms()).max().unwrap_or(0);
-    let Some(report) = reports.get(&id) else { return DeviceFitness::Off };
+    let Some(report) = reports.get(&id) else { return NodeReadiness::Off };
     if asked_ms.saturating_sub(report.at_ms) >= off_ms {
-        return DeviceFitness::Off;
+        return NodeReadiness::Off;
     }
     // A node that has just started has not tried its targets yet, and reports none as unreachable.
     let is_out_of_reach = |target| report.away.contains_key(&target) && !report.through.contains_key(&target);
     if state.usable_targets().all(|target| is_out_of_reach(target.id)) {
-        DeviceFitness::NoTarget
+        NodeReadiness::NoTarget
     } else {
-        DeviceFitness::Able
+        NodeReadiness::Able
     }
 }
 
 /// Whether a node can back up now, judged by this leader's heartbeats. Makes no calls.
-pub(super) fn fit(node: &RunningNode, state: &State, id: NodeId, off_ms: u64) -> DeviceFitness {
+pub(super) fn fit(node: &RunningNode, state: &State, id: NodeId, off_ms: u64) -> NodeReadiness {
     let off = Duration::from_millis(off_ms);
     let led = node.leading(|l| l.look(true)).unwrap_or_default();
     // A new leader has not asked everybody yet.
     let has_asked_long_enough = id != node.id() && led > off;
     if has_asked_long_enough && node.cluster.silence(id).is_none_or(|silence| silence > off) {
-        DeviceFitness::Off
+        NodeReadiness::Off
     } else if state.reaches_none(id) && !node.borrows(state, id) {
-        DeviceFitness::NoTarget
+        NodeReadiness::NoTarget
     } else {
-        DeviceFitness::Able
+        NodeReadiness::Able
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn able(
     of: &BTreeMap<NodeId, MachineLoad>,
     seen: backup_queue::FitnessLookup<'_>,
 ) -> BTreeMap<NodeId, MachineLoad> {
-    of.iter().filter(|(id, _)| seen(**id) == DeviceFitness::Able).map(|(id, a)| (*id, *a)).collect()
+    of.iter().filter(|(id, _)| seen(**id) == NodeReadiness::Able).map(|(id, a)| (*id, *a)).collect()
 }
 
 /// The commands that end the wait of the first running checkpoint that holds up other work.
@@ -126,7 +126,7 @@ fn returned(
     let machine_load = heard(node);
     let fit = |id: NodeId| match machine_load.get(&id) {
         Some(a) if calendar::is_fit(&state.policy.conditions, a) => seen(id),
-        _ => DeviceFitness::Off,
+        _ => NodeReadiness::Off,
     };
     backup_queue::following(state, &fit, true)
 }
@@ -139,12 +139,12 @@ fn found_target(node: &Arc<RunningNode>, state: &State, commands: &[Command]) ->
         _ => None,
     });
     let readers = sources.flat_map(|source| state.readers(source));
-    let lacking: Vec<NodeId> = readers.filter(|id| fit(node, state, *id, OFF_MS) == DeviceFitness::NoTarget).collect();
+    let lacking: Vec<NodeId> = readers.filter(|id| fit(node, state, *id, OFF_MS) == NodeReadiness::NoTarget).collect();
     if lacking.is_empty() {
         return false;
     }
     let reports = node.reports();
-    lacking.into_iter().any(|id| fit_of(state, &reports, id, OFF_MS) == DeviceFitness::Able)
+    lacking.into_iter().any(|id| fit_of(state, &reports, id, OFF_MS) == NodeReadiness::Able)
 }
 
 /// Begins backups of these sources, the first node's with `command`. The others begin too, or are deferred. Returns
@@ -217,7 +217,7 @@ mod tests {
     fn only_a_device_that_missed_the_round_is_off_however_late_the_reports_are_read() {
         // The third was last heard before this clock was set back.
         let reports = BTreeMap::from([report(1, OFF_MS), report(2, 0), report(3, u64::MAX)]);
-        let is_off = |n| fit_of(&State::default(), &reports, NodeId([n; 16]), OFF_MS) == DeviceFitness::Off;
+        let is_off = |n| fit_of(&State::default(), &reports, NodeId([n; 16]), OFF_MS) == NodeReadiness::Off;
         assert_eq!([1, 2, 4].map(is_off), [false, true, true]);
     }
 }

@@ -101,7 +101,8 @@ impl FirstSeen {
 
 /// The status of each schedule at a given time. `nodes`: those that responded recently and reach a target.
 pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeMap<String, ScheduleStatus> {
-    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, Asked::Shown));
+    let stand =
+        |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, SourceFilter::Shown));
     state.policy.schedules.iter().map(stand).collect()
 }
 
@@ -110,7 +111,7 @@ pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>
     let mut sources = BTreeSet::new();
     for (name, schedule) in &state.policy.schedules {
         if schedule.makes_backups()
-            && let ScheduleStatus::Begins(due) = stands(state, name, schedule, now_ms, nodes, Asked::AsIfFree)
+            && let ScheduleStatus::Begins(due) = stands(state, name, schedule, now_ms, nodes, SourceFilter::AsIfFree)
         {
             sources.extend(due.sources);
         }
@@ -120,7 +121,7 @@ pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>
 
 /// The first schedule that begins a backup now.
 pub fn due(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<DueBackup> {
-    first_due(state, now_ms, nodes, Schedule::makes_backups, Asked::Now)
+    first_due(state, now_ms, nodes, Schedule::makes_backups, SourceFilter::Now)
 }
 
 /// The first schedule that would begin a backup of a remote source now, if its computer answered.
@@ -130,12 +131,12 @@ pub fn due_remote(
     nodes: &BTreeMap<NodeId, MachineLoad>,
     source: SourceId,
 ) -> Option<DueBackup> {
-    first_due(state, now_ms, nodes, Schedule::makes_backups, Asked::Remote(source))
+    first_due(state, now_ms, nodes, Schedule::makes_backups, SourceFilter::Remote(source))
 }
 
 /// The first source that one of these nodes is to drill now.
 pub fn due_drill(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<SourceId> {
-    first_due(state, now_ms, nodes, |s| s.drill.is_some(), Asked::Now)?.sources.first().copied()
+    first_due(state, now_ms, nodes, |s| s.drill.is_some(), SourceFilter::Now)?.sources.first().copied()
 }
 
 fn first_due(
@@ -143,7 +144,7 @@ fn first_due(
     now_ms: u64,
     nodes: &BTreeMap<NodeId, MachineLoad>,
     counts: fn(&Schedule) -> bool,
-    asked: Asked,
+    asked: SourceFilter,
 ) -> Option<DueBackup> {
     for (name, schedule) in &state.policy.schedules {
         if counts(schedule)
@@ -215,7 +216,7 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
 
 /// The sources that a schedule query covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum SourceFilter {
     /// All but the remote ones. Only their own node knows whether those respond.
     Shown,
     /// Only those of them that could begin. The last backup of a node that stays offline may be far back in the
@@ -240,7 +241,7 @@ fn stands(
     schedule: &Schedule,
     now_ms: u64,
     nodes: &BTreeMap<NodeId, MachineLoad>,
-    asked: Asked,
+    asked: SourceFilter,
 ) -> ScheduleStatus {
     if schedule.paused {
         return ScheduleStatus::Paused;
@@ -265,10 +266,10 @@ fn stands(
     let mut due: Vec<DueSource<'_>> = Vec::new();
     for source in covered {
         let is_meant = match asked {
-            Asked::Remote(id) => source.id == id,
+            SourceFilter::Remote(id) => source.id == id,
             _ if source.is_remote() => false,
-            Asked::Shown => true,
-            Asked::Now | Asked::AsIfFree => schedule.drill.is_some() || has_reader(state, source, nodes),
+            SourceFilter::Shown => true,
+            SourceFilter::Now | SourceFilter::AsIfFree => schedule.drill.is_some() || has_reader(state, source, nodes),
         };
         if is_meant && let Some(at) = missed(state, schedule, source, &moments, since_ms, now_ms) {
             due.push((source, at));
@@ -281,7 +282,7 @@ fn stands(
         };
     };
 
-    if asked != Asked::AsIfFree {
+    if asked != SourceFilter::AsIfFree {
         let first_obstacle = due.first().and_then(|(source, _)| obstacle(state, source, nodes));
         due.retain(|(source, _)| obstacle(state, source, nodes).is_none());
         if due.is_empty()
@@ -315,7 +316,7 @@ fn stands(
         return ScheduleStatus::Waits(at, ScheduleWait::Idle);
     }
 
-    if !schedule.together && asked != Asked::AsIfFree {
+    if !schedule.together && asked != SourceFilter::AsIfFree {
         keep_one_priority(&mut ready);
     }
     let sources = ready.iter().map(|(source, _)| source.id).collect();

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use zoneward_model::records::{CheckpointState, Source, State, Task};
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_zone::home::files;
 use zoneward_zone::state::offline_state;
@@ -16,7 +16,7 @@ use zoneward_zone::util::log::dropped;
 use crate::node::RunningNode;
 
 pub(super) struct JournalBase {
-    pub base: MomentBase,
+    pub base: RecoveryPointBase,
     pub layers: Vec<LayerId>,
     /// The private state, if the base is an offline backup.
     pub aside: Option<Arc<State>>,

@@ -12,7 +12,7 @@ use zoneward_backup::follow::{BackupNeed, MomentRecorder, SourceFollower, follow
 use zoneward_backup::journal::spool::JournalSpool;
 use zoneward_base::message::Text;
 use zoneward_model::records::Source;
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_model::sources::journals::BaseAvailability;
 use zoneward_sectors::ids::{LayerId, SourceId, TargetId};
 use zoneward_zone::errors::ZoneError;
@@ -51,7 +51,7 @@ struct Thread<'a> {
     at_work: Option<(Source, Box<dyn SourceFollower>, MomentRecorder)>,
     told: FollowStatus,
     /// The last failure: when, on which base, and how long the pause is.
-    failed: Option<(Instant, MomentBase, Duration)>,
+    failed: Option<(Instant, RecoveryPointBase, Duration)>,
     /// The catalog that the state directory is known to have.
     kept: Vec<LayerId>,
     /// A cache of [`Self::footing`], with the revision and the absent targets for which it holds.
@@ -160,7 +160,7 @@ impl Thread<'_> {
     }
 
     /// Ends the run after a failed try that began at `begun`, and sets the pause until the next one.
-    fn back_off(&mut self, e: &ZoneError, base: MomentBase, begun: Instant) {
+    fn back_off(&mut self, e: &ZoneError, base: RecoveryPointBase, begun: Instant) {
         if !self.stop.is_set() {
             failed("follow", e);
         }

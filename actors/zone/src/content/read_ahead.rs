@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use zoneward_sectors::restore::InOrder;
+use zoneward_sectors::restore::SequentialFileReader;
 use zoneward_sectors::tree::entry::Extent;
 
 use super::IndexedFile;
@@ -39,7 +39,7 @@ struct Reading {
 }
 
 struct Stream {
-    rest: InOrder,
+    rest: SequentialFileReader,
     pieces: VecDeque<Bytes>,
     /// The part of the file that the pieces hold.
     held: Range<u64>,
@@ -102,7 +102,8 @@ impl Stream {
             }
             _ => first,
         };
-        let rest = InOrder::new(Arc::new(still.opener()), *still.fingerprint_key(), extents.into(), AHEAD_LEN);
+        let rest =
+            SequentialFileReader::new(Arc::new(still.opener()), *still.fingerprint_key(), extents.into(), AHEAD_LEN);
         Some(Self { rest, pieces: VecDeque::new(), held: start..start })
     }
 

@@ -25,18 +25,18 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 
 use super::files::ALLOWED_SOURCES as LIST;
-use super::{HomeError, io_at};
+use super::{StateDirError, io_at};
 use crate::util::log::dropped;
 
 /// A path in JSON: text if it is UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
-enum Stored {
+enum JsonPath {
     Text(String),
     Bytes(Vec<u8>),
 }
 
-impl Stored {
+impl JsonPath {
     fn of(path: &[u8]) -> Self {
         match String::from_utf8(path.to_vec()) {
             Ok(text) => Self::Text(text),
@@ -61,29 +61,29 @@ impl Stored {
 enum Grant {
     /// This path and all below it may be read by these nodes. An empty list means all nodes.
     Path {
-        path: Stored,
+        path: JsonPath,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         nodes: Vec<NodeId>,
     },
     /// Sources that are added with the API token of this hash count as added locally.
     Token { token: Digest },
     /// This folder or workload is write-only, with all below it.
-    Closed { write_only: Stored },
+    Closed { write_only: JsonPath },
     /// This source may be readable at this location, although that is in a write-only one.
-    Readable { readable: Stored, source: SourceId },
+    Readable { readable: JsonPath, source: SourceId },
 }
 
 impl Grant {
     fn of(path: &Path, nodes: &[NodeId]) -> Self {
-        Self::Path { path: Stored::of_path(path), nodes: nodes.to_vec() }
+        Self::Path { path: JsonPath::of_path(path), nodes: nodes.to_vec() }
     }
 
     fn closed(place: &Path) -> Self {
-        Self::Closed { write_only: Stored::of_path(place) }
+        Self::Closed { write_only: JsonPath::of_path(place) }
     }
 
     fn readable(source: SourceId, place: &Path) -> Self {
-        Self::Readable { readable: Stored::of_path(place), source }
+        Self::Readable { readable: JsonPath::of_path(place), source }
     }
 
     /// Whether this line makes a location write-only.
@@ -132,7 +132,7 @@ fn is_private(file: &Path) -> bool {
 }
 
 /// Reads a list; `None` if there is none. A line that cannot be understood allows nothing.
-fn read(file: &Path) -> Result<Option<Grants>, HomeError> {
+fn read(file: &Path) -> Result<Option<Grants>, StateDirError> {
     let bytes = match fsx::read_limited(file, LIST.len_max) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(io_at("read", file))?,
@@ -149,7 +149,7 @@ fn read(file: &Path) -> Result<Option<Grants>, HomeError> {
 }
 
 /// Changes a list, and writes it only if it differs. A missing list begins as `initial`.
-fn edit(file: &Path, initial: impl Fn() -> Grants, change: impl Fn(&mut Grants)) -> Result<(), HomeError> {
+fn edit(file: &Path, initial: impl Fn() -> Grants, change: impl Fn(&mut Grants)) -> Result<(), StateDirError> {
     // Commands and the daemon may do this at once. The file itself is replaced, so the lock is on its folder.
     let dir = file.parent().unwrap_or(file);
     let lock = File::open(dir).map_err(io_at("open", dir))?;
@@ -174,7 +174,7 @@ fn edit(file: &Path, initial: impl Fn() -> Grants, change: impl Fn(&mut Grants))
     fsx::write_durably(file, &text, 0o600).map_err(io_at("write", file))
 }
 
-fn add_notes(file: &Path, grants: &Grants) -> Result<(), HomeError> {
+fn add_notes(file: &Path, grants: &Grants) -> Result<(), StateDirError> {
     if let Some(dir) = file.parent() {
         fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
     }
@@ -183,7 +183,7 @@ fn add_notes(file: &Path, grants: &Grants) -> Result<(), HomeError> {
 
 /// Gives the state directory of a node that joins a list with only these paths: nobody here has seen the zone's sources
 /// yet.
-pub fn begin_with(home: &Path, paths: &[PathBuf]) -> Result<(), HomeError> {
+pub fn begin_with(home: &Path, paths: &[PathBuf]) -> Result<(), StateDirError> {
     let grants = || paths.iter().map(|path| Grant::of(path, &[])).collect();
     edit(&LIST.path(home), Grants::new, |all| *all = grants())
 }
@@ -210,11 +210,11 @@ impl Consent<'_> {
         paths.chain(self.state.tokens.values().map(|token| Grant::Token { token: token.hash })).collect()
     }
 
-    fn edit_own(&self, change: impl Fn(&mut Grants)) -> Result<(), HomeError> {
+    fn edit_own(&self, change: impl Fn(&mut Grants)) -> Result<(), StateDirError> {
         edit(&LIST.path(self.home), || self.asked(), change)
     }
 
-    fn add(&self, grant: Grant) -> Result<(), HomeError> {
+    fn add(&self, grant: Grant) -> Result<(), StateDirError> {
         self.edit_own(|all| {
             all.insert(grant.clone());
         })
@@ -234,7 +234,7 @@ impl Consent<'_> {
     }
 
     /// Allows these sources. Only for a state that the owner's key has just opened.
-    pub fn adopt(&self, sources: &BTreeSet<SourceId>) -> Result<(), HomeError> {
+    pub fn adopt(&self, sources: &BTreeSet<SourceId>) -> Result<(), StateDirError> {
         edit(&LIST.path(self.home), Grants::new, |all| all.extend(self.asked_for(|s| sources.contains(&s.id))))
     }
 
@@ -270,29 +270,29 @@ impl Consent<'_> {
         }
     }
 
-    fn all(&self) -> Result<Grants, HomeError> {
+    fn all(&self) -> Result<Grants, StateDirError> {
         let mut all = read(&LIST.path(self.home))?.unwrap_or_else(|| self.asked());
         all.extend(self.read_notes());
         Ok(all)
     }
 
     /// The paths that this node may read, each with all below it.
-    pub fn paths(&self) -> Result<BTreeSet<PathBuf>, HomeError> {
+    pub fn paths(&self) -> Result<BTreeSet<PathBuf>, StateDirError> {
         Ok(self.all()?.iter().filter_map(|grant| grant.path_for(self.me)).collect())
     }
 
     /// Whether the API token of this hash was created on this node.
-    pub fn is_own_token(&self, token: Digest) -> Result<bool, HomeError> {
+    pub fn is_own_token(&self, token: Digest) -> Result<bool, StateDirError> {
         Ok(self.all()?.contains(&Grant::Token { token }))
     }
 
     /// Lets this node read a path and all below it.
-    pub fn allow(&self, path: &Path) -> Result<(), HomeError> {
+    pub fn allow(&self, path: &Path) -> Result<(), StateDirError> {
         self.add(Grant::of(path, &[]))
     }
 
     /// Takes a path off the list and the notes. Returns whether it was on either.
-    pub fn disallow(&self, path: &Path) -> Result<bool, HomeError> {
+    pub fn disallow(&self, path: &Path) -> Result<bool, StateDirError> {
         let allows_path = |grant: &Grant| grant.path_for(self.me).as_deref() == Some(path);
         let was_listed = self.paths()?.contains(path);
         self.edit_own(|all| all.retain(|grant| !allows_path(grant)))?;
@@ -306,14 +306,14 @@ impl Consent<'_> {
 
     /// The state directory's own list, if anything in it is write-only. Only then do callers look up a source's
     /// location, which may wait for a share.
-    fn with_closed(&self) -> Result<Option<Grants>, HomeError> {
+    fn with_closed(&self) -> Result<Option<Grants>, StateDirError> {
         let Some(all) = read(&LIST.path(self.home))? else { return Ok(None) };
         let has_closed = all.iter().any(|grant| matches!(grant, Grant::Closed { .. }));
         if has_closed { Ok(Some(all)) } else { Ok(None) }
     }
 
     /// The locations that are write-only on this node, whatever the zone's state says of their sources.
-    pub fn write_only_places(&self) -> Result<Vec<PathBuf>, HomeError> {
+    pub fn write_only_places(&self) -> Result<Vec<PathBuf>, StateDirError> {
         let mut places = Vec::new();
         for grant in self.with_closed()?.unwrap_or_default() {
             if let Grant::Closed { write_only } = grant {
@@ -324,7 +324,7 @@ impl Consent<'_> {
     }
 
     /// Whether a source may be stored so that the zone can read it.
-    pub fn may_be_readable(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<bool, HomeError> {
+    pub fn may_be_readable(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<bool, StateDirError> {
         let Some(all) = self.with_closed()? else { return Ok(true) };
         Ok(allows_readable(&all, source, &place()))
     }
@@ -336,7 +336,7 @@ impl Consent<'_> {
         source: SourceId,
         place: &Path,
         readable: impl FnOnce() -> Vec<(SourceId, PathBuf)>,
-    ) -> Result<(), HomeError> {
+    ) -> Result<(), StateDirError> {
         let was_closed = match self.with_closed()? {
             Some(all) => is_write_only(&all, place),
             None => false,
@@ -354,7 +354,7 @@ impl Consent<'_> {
     }
 
     /// Lets a source be readable below a write-only location, but not at one.
-    pub fn except(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), HomeError> {
+    pub fn except(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), StateDirError> {
         let Some(all) = self.with_closed()? else { return Ok(()) };
         let place = place();
         let is_closed_itself = all.contains(&Grant::closed(&place));
@@ -365,7 +365,7 @@ impl Consent<'_> {
     }
 
     /// Lets a source be readable at any location.
-    pub fn reopen(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), HomeError> {
+    pub fn reopen(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), StateDirError> {
         if self.with_closed()?.is_none() {
             return Ok(());
         }
@@ -375,7 +375,7 @@ impl Consent<'_> {
     }
 
     /// Allows a source that somebody named on this node, for those of its readers that `is_meant`.
-    pub fn allow_source(&self, source: &Source, is_meant: impl Fn(NodeId) -> bool) -> Result<(), HomeError> {
+    pub fn allow_source(&self, source: &Source, is_meant: impl Fn(NodeId) -> bool) -> Result<(), StateDirError> {
         self.allow_as_mapped(self.state, source, is_meant)
     }
 
@@ -385,7 +385,7 @@ impl Consent<'_> {
         mapping: &State,
         source: &Source,
         is_meant: impl Fn(NodeId) -> bool,
-    ) -> Result<(), HomeError> {
+    ) -> Result<(), StateDirError> {
         let folder_to_allow = |node: NodeId| {
             let folder = mapping.folder_read_by(node, source)?;
             if is_meant(node) { Some(folder) } else { None }
@@ -411,7 +411,7 @@ impl Consent<'_> {
 
     /// Treats a command that comes from this node as its consent. Call it before the command is proposed, because a
     /// backup may begin at once.
-    pub fn note(&self, command: &Command) -> Result<(), HomeError> {
+    pub fn note(&self, command: &Command) -> Result<(), StateDirError> {
         match command {
             Command::PutSource { source } => match self.state.sources.get(&source.id) {
                 // A change of other settings is no consent: only nodes that did not read the source before count.
@@ -431,7 +431,7 @@ impl Consent<'_> {
     }
 
     /// Allows the sources under a dfs name at that name's new path.
-    fn note_mapping(&self, name: &str, node: Option<NodeId>, path: &str) -> Result<(), HomeError> {
+    fn note_mapping(&self, name: &str, node: Option<NodeId>, path: &str) -> Result<(), StateDirError> {
         let before = self.state.policy.names.get(name);
         let mapped = NameMapping { everywhere: Some(path.to_owned()), ..NameMapping::default() };
         let mut after = State::default();

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use zoneward_sectors::fsx;
 
 use self::IfUnreadable::{Empty, Error};
-use super::{HomeError, io_at};
+use super::{StateDirError, io_at};
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -97,11 +97,11 @@ impl HomeEntry {
     }
 
     /// Replaces the file. Only its owner can read it.
-    pub fn write(&self, home: &Path, bytes: &[u8]) -> Result<(), HomeError> {
+    pub fn write(&self, home: &Path, bytes: &[u8]) -> Result<(), StateDirError> {
         self.write_at(&self.path(home), bytes)
     }
 
-    pub(super) fn write_at(&self, path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
+    pub(super) fn write_at(&self, path: &Path, bytes: &[u8]) -> Result<(), StateDirError> {
         let written = if self.is_synced == Some(false) {
             let new = unsynced_beside(path);
             fsx::write_plainly(&new, bytes, 0o600).and_then(|()| fsx::rename(&new, path))

@@ -14,7 +14,7 @@ use zoneward_base::message::messages;
 use zoneward_sectors::fsx;
 
 use super::files::{HomeEntry, IfUnreadable};
-use super::{HomeError, io_at};
+use super::{StateDirError, io_at};
 
 /// A file that holds one `T` as JSON. Its buffers are cleared, because some files hold secrets.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct HomeFile<T> {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error(transparent)]
-    Read(HomeError),
+    Read(StateDirError),
     /// The parser's message may quote the content.
     #[error(transparent)]
     Damaged(serde_json::Error),
@@ -64,7 +64,7 @@ impl<T> HomeFile<T> {
     }
 
     /// Deletes the file, if it exists.
-    pub fn remove(&self) -> Result<(), HomeError> {
+    pub fn remove(&self) -> Result<(), StateDirError> {
         fsx::remove_file(&self.path).map_err(io_at("remove", &self.path))
     }
 }
@@ -87,7 +87,7 @@ impl<T: DeserializeOwned> HomeFile<T> {
 }
 
 impl<T: Serialize> HomeFile<T> {
-    pub fn store(&self, value: &T) -> Result<(), HomeError> {
+    pub fn store(&self, value: &T) -> Result<(), StateDirError> {
         let json = if self.is_indented { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
         let json = Zeroizing::new(json.map_err(|e| io_at("write", &self.path)(e.into()))?);
         self.entry.write_at(&self.path, &json)
@@ -126,7 +126,7 @@ mod tests {
         assert!(matches!(file.load(), Err(LoadError::Damaged(_))));
         assert_eq!(file.load_if_readable(), None);
         file.store(&"x".repeat(files::COUNTED.len_max as usize)).unwrap();
-        assert!(matches!(file.load(), Err(LoadError::Read(HomeError::Io { what: "read", .. }))));
+        assert!(matches!(file.load(), Err(LoadError::Read(StateDirError::Io { what: "read", .. }))));
         assert_eq!(file.load_if_readable(), None);
     }
 }

@@ -19,7 +19,7 @@ use zoneward_sectors::beneath::split;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::ZoneId;
 
-use crate::home::{HomeError, files, io_at, real};
+use crate::home::{StateDirError, files, io_at, real};
 use crate::mounts::probe::Shares;
 
 const KIT_LEN_MAX: u64 = 4 << 20;
@@ -75,7 +75,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 /// Whether this node still has a kit of the zone where it was written: in the state directory, or at a recorded path.
-pub fn is_on_device(home: &Path, zone: ZoneId) -> Result<bool, HomeError> {
+pub fn is_on_device(home: &Path, zone: ZoneId) -> Result<bool, StateDirError> {
     if files::RECOVERY_KIT.path(home).exists() {
         return Ok(true);
     }
@@ -117,7 +117,7 @@ impl KitPathLine {
     }
 }
 
-fn read(home: &Path) -> Result<Vec<PathBuf>, HomeError> {
+fn read(home: &Path) -> Result<Vec<PathBuf>, StateDirError> {
     let list = files::KITS.path(home);
     let bytes = match files::KITS.read(home) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -133,7 +133,7 @@ fn read(home: &Path) -> Result<Vec<PathBuf>, HomeError> {
 }
 
 /// Records a path before a kit is written there.
-pub fn note(home: &Path, kit: &Path) -> Result<(), HomeError> {
+pub fn note(home: &Path, kit: &Path) -> Result<(), StateDirError> {
     let kit = real(kit);
     let mut all = read(home)?;
     if kit.starts_with(real(home)) || all.contains(&kit) {
@@ -151,7 +151,7 @@ pub fn note(home: &Path, kit: &Path) -> Result<(), HomeError> {
 }
 
 /// The recorded paths, each with the names of its old, new and temporary versions.
-pub fn noted(home: &Path) -> Result<BTreeSet<PathBuf>, HomeError> {
+pub fn noted(home: &Path) -> Result<BTreeSet<PathBuf>, StateDirError> {
     let beside = |kit: &Path, end: &str| {
         let mut name = kit.as_os_str().to_owned();
         name.push(end);
@@ -166,13 +166,13 @@ pub fn noted(home: &Path) -> Result<BTreeSet<PathBuf>, HomeError> {
 }
 
 /// The kits that exist at a path or below it.
-pub fn there(home: &Path, place: &Path) -> Result<BTreeSet<PathBuf>, HomeError> {
+pub fn there(home: &Path, place: &Path) -> Result<BTreeSet<PathBuf>, StateDirError> {
     among(home, |kit| kit.starts_with(place))
 }
 
 /// The kits that exist among the paths that `asked` picks. No other path is touched. Another file that has taken a
 /// kit's name is no kit.
-pub fn among(home: &Path, asked: impl Fn(&Path) -> bool) -> Result<BTreeSet<PathBuf>, HomeError> {
+pub fn among(home: &Path, asked: impl Fn(&Path) -> bool) -> Result<BTreeSet<PathBuf>, StateDirError> {
     Ok(still(noted(home)?.into_iter().filter(|kit| asked(kit)), &mut Shares::default()))
 }
 

@@ -15,7 +15,7 @@ use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::SourceId;
 
 use super::files::MIRRORS;
-use super::{HomeError, HomeFile, io_at};
+use super::{HomeFile, StateDirError, io_at};
 
 const SETTINGS: &str = "settings.json";
 const INTENT_LOG: &str = "journal.json";
@@ -131,12 +131,12 @@ impl MirrorRecords {
         Self { dir: MIRRORS.path(home).join(source.to_string()) }
     }
 
-    fn load<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, HomeError> {
+    fn load<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StateDirError> {
         let file = HomeFile::at(&MIRRORS, self.dir.join(name));
         file.load().map_err(|e| io_at("read", file.path())(io::Error::from(e)))
     }
 
-    fn make(&self) -> Result<(), HomeError> {
+    fn make(&self) -> Result<(), StateDirError> {
         if self.dir.is_dir() {
             return Ok(());
         }
@@ -148,38 +148,38 @@ impl MirrorRecords {
         Ok(())
     }
 
-    fn store<T: Serialize>(&self, name: &str, value: &T) -> Result<(), HomeError> {
+    fn store<T: Serialize>(&self, name: &str, value: &T) -> Result<(), StateDirError> {
         self.make()?;
         HomeFile::at(&MIRRORS, self.dir.join(name)).store(value)
     }
 
-    pub fn settings(&self) -> Result<MirrorSettings, HomeError> {
+    pub fn settings(&self) -> Result<MirrorSettings, StateDirError> {
         Ok(self.load(SETTINGS)?.unwrap_or_default())
     }
 
-    pub fn set_settings(&self, settings: &MirrorSettings) -> Result<(), HomeError> {
+    pub fn set_settings(&self, settings: &MirrorSettings) -> Result<(), StateDirError> {
         self.store(SETTINGS, settings)
     }
 
-    pub fn intent_log(&self) -> Result<MirrorLog, HomeError> {
+    pub fn intent_log(&self) -> Result<MirrorLog, StateDirError> {
         Ok(self.load(INTENT_LOG)?.unwrap_or_default())
     }
 
-    pub fn set_intent_log(&self, intent_log: &MirrorLog) -> Result<(), HomeError> {
+    pub fn set_intent_log(&self, intent_log: &MirrorLog) -> Result<(), StateDirError> {
         self.store(INTENT_LOG, intent_log)
     }
 
     /// `None` if no command has run yet.
-    pub fn program(&self) -> Result<Option<ProgramState>, HomeError> {
+    pub fn program(&self) -> Result<Option<ProgramState>, StateDirError> {
         self.load(PROGRAM)
     }
 
-    pub fn set_program(&self, program: &ProgramState) -> Result<(), HomeError> {
+    pub fn set_program(&self, program: &ProgramState) -> Result<(), StateDirError> {
         self.store(PROGRAM, program)
     }
 
     /// `None` while somebody else holds the lock.
-    pub fn try_lock(&self, lock: MirrorLock) -> Result<Option<LockedFile>, HomeError> {
+    pub fn try_lock(&self, lock: MirrorLock) -> Result<Option<LockedFile>, StateDirError> {
         self.make()?;
         let path = self.dir.join(match lock {
             MirrorLock::Program => "program.lock",

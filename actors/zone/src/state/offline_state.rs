@@ -21,12 +21,12 @@ use crate::state::local_authority::LocalAuthority;
 use crate::{Authority, Zone};
 
 /// The private store, and the lock that keeps other processes out.
-struct SideStore {
+struct OfflineStore {
     store: LocalAuthority,
     _lock: LockedFile,
 }
 
-impl Authority for SideStore {
+impl Authority for OfflineStore {
     fn view(&self) -> Arc<State> {
         self.store.view()
     }
@@ -123,7 +123,7 @@ impl Zone {
             begin(home, &self.state, me, earlier)?;
         }
         let store = LocalAuthority::new(Store::open(&files::OFFLINE_STATE.path(home.dir()))?, me);
-        let authority = Arc::new(SideStore { store, _lock: lock });
+        let authority = Arc::new(OfflineStore { store, _lock: lock });
         Ok(Self { state: authority.view(), authority, epoch: None, ..self })
     }
 

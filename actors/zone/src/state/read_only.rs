@@ -13,7 +13,7 @@ use zoneward_model::records::State;
 
 use crate::errors::ZoneError;
 use crate::follow_status::FollowStatus;
-use crate::home::{HomeError, StateDir};
+use crate::home::{StateDir, StateDirError};
 use crate::storage::copy_reader::{PrivateCopies, SectorOpener, Targets};
 use crate::{Authority, Zone, ZoneParts};
 
@@ -48,7 +48,7 @@ impl Authority for ReadOnlyState {
     }
 
     fn propose(&self, _: Command) -> Result<Arc<State>, ZoneError> {
-        Err(HomeError::OnlySeen(self.home.clone()).into())
+        Err(StateDirError::OnlySeen(self.home.clone()).into())
     }
 }
 

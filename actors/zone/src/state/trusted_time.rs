@@ -89,13 +89,13 @@ pub fn report(authority: &dyn Authority, home: &StateDir, node: NodeId) -> Resul
 
 /// The last moment at which this node knew the zone's newest state.
 #[derive(Serialize, Deserialize)]
-struct InStep {
+struct LastSync {
     look: ClockReading,
     /// The highest trusted time of any node then. The zone's trusted time may jump to it.
     credit_ms: u64,
 }
 
-impl InStep {
+impl LastSync {
     /// The most trusted time that the zone can have by now. Either clock may have stood still, so the larger
     /// difference counts. `None` after a reboot: then only the wall clock is left, and that may be wrong.
     fn credit_max_ms(&self, now: &ClockReading) -> Option<u64> {
@@ -115,16 +115,16 @@ fn note_in_step(home: &Path, look: ClockReading, state: &State) -> Result<(), Zo
         return Ok(());
     }
     let credit_ms = state.nodes.values().map(|n| n.credit_ms).fold(zone.credit_ms, u64::max);
-    Ok(HomeFile::of(&files::IN_STEP, home).store(&InStep { look, credit_ms })?)
+    Ok(HomeFile::of(&files::IN_STEP, home).store(&LastSync { look, credit_ms })?)
 }
 
 /// Limits the trusted time that another node's snapshot may claim, by the clocks of this state directory's machine.
 #[derive(Debug)]
-pub struct HomeClock(pub PathBuf);
+pub struct TrustedTimeLimit(pub PathBuf);
 
-impl OwnClock for HomeClock {
+impl OwnClock for TrustedTimeLimit {
     fn credit_max_ms(&self) -> Option<u64> {
-        let in_step = HomeFile::<InStep>::of(&files::IN_STEP, &self.0).load_if_readable()?;
+        let in_step = HomeFile::<LastSync>::of(&files::IN_STEP, &self.0).load_if_readable()?;
         in_step.credit_max_ms(&ClockReading::now().ok()?)
     }
 }
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_never_makes_a_node_doubt_time_that_passed() {
-        let then = InStep { look: look("a", 1_000, 50_000), credit_ms: 7 };
+        let then = LastSync { look: look("a", 1_000, 50_000), credit_ms: 7 };
         for (now, passed) in [
             (look("a", 2_000, 51_000), Some(1_000)),
             // The wall clock was set back, or a paused machine's steady clock stood still.

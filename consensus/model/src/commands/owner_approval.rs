@@ -44,7 +44,7 @@ pub enum OwnerAction<'a> {
 /// An [`OwnerAction`] as the state keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-enum Done {
+enum RecordedOwnerAction {
     Forget { checkpoints: Vec<CheckpointId>, now: bool },
     Grace { grace_s: u32 },
     Prune { checkpoint: CheckpointId },
@@ -59,33 +59,37 @@ enum Done {
 #[serde(deny_unknown_fields)]
 pub struct UsedApproval {
     pub generation: u32,
-    act: Done,
+    act: RecordedOwnerAction,
     word: OwnerApproval,
 }
 
 impl UsedApproval {
     pub fn new(generation: u32, act: OwnerAction<'_>, word: OwnerApproval) -> Self {
         let act = match act {
-            OwnerAction::Forget { checkpoints, now } => Done::Forget { checkpoints: checkpoints.to_vec(), now },
-            OwnerAction::Grace { grace_s } => Done::Grace { grace_s },
-            OwnerAction::Prune { checkpoint } => Done::Prune { checkpoint },
-            OwnerAction::Alarm { source, until_seq } => Done::Alarm { source, until_seq },
-            OwnerAction::KeepLess { digest } => Done::KeepLess { digest },
-            OwnerAction::Excuse { node } => Done::Excuse { node },
-            OwnerAction::Unreferenced { digest } => Done::Unreferenced { digest },
+            OwnerAction::Forget { checkpoints, now } => {
+                RecordedOwnerAction::Forget { checkpoints: checkpoints.to_vec(), now }
+            }
+            OwnerAction::Grace { grace_s } => RecordedOwnerAction::Grace { grace_s },
+            OwnerAction::Prune { checkpoint } => RecordedOwnerAction::Prune { checkpoint },
+            OwnerAction::Alarm { source, until_seq } => RecordedOwnerAction::Alarm { source, until_seq },
+            OwnerAction::KeepLess { digest } => RecordedOwnerAction::KeepLess { digest },
+            OwnerAction::Excuse { node } => RecordedOwnerAction::Excuse { node },
+            OwnerAction::Unreferenced { digest } => RecordedOwnerAction::Unreferenced { digest },
         };
         Self { generation, act, word }
     }
 
     pub(crate) fn act(&self) -> OwnerAction<'_> {
         match &self.act {
-            Done::Forget { checkpoints, now } => OwnerAction::Forget { checkpoints, now: *now },
-            Done::Grace { grace_s } => OwnerAction::Grace { grace_s: *grace_s },
-            Done::Prune { checkpoint } => OwnerAction::Prune { checkpoint: *checkpoint },
-            Done::Alarm { source, until_seq } => OwnerAction::Alarm { source: *source, until_seq: *until_seq },
-            Done::KeepLess { digest } => OwnerAction::KeepLess { digest: *digest },
-            Done::Excuse { node } => OwnerAction::Excuse { node: *node },
-            Done::Unreferenced { digest } => OwnerAction::Unreferenced { digest: *digest },
+            RecordedOwnerAction::Forget { checkpoints, now } => OwnerAction::Forget { checkpoints, now: *now },
+            RecordedOwnerAction::Grace { grace_s } => OwnerAction::Grace { grace_s: *grace_s },
+            RecordedOwnerAction::Prune { checkpoint } => OwnerAction::Prune { checkpoint: *checkpoint },
+            RecordedOwnerAction::Alarm { source, until_seq } => {
+                OwnerAction::Alarm { source: *source, until_seq: *until_seq }
+            }
+            RecordedOwnerAction::KeepLess { digest } => OwnerAction::KeepLess { digest: *digest },
+            RecordedOwnerAction::Excuse { node } => OwnerAction::Excuse { node: *node },
+            RecordedOwnerAction::Unreferenced { digest } => OwnerAction::Unreferenced { digest: *digest },
         }
     }
 

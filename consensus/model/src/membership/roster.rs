@@ -255,7 +255,7 @@ fn fits_role(node: &Node, claimed: RosterRole, signed: RosterRole) -> bool {
 
 /// Checks a state that is to replace the `known` one without its commands: a snapshot.
 pub fn follows(known: &State, new: &State) -> Result<(), Forgery> {
-    match Anchor::of(known) {
+    match TrustAnchor::of(known) {
         Some(anchor) => anchor.admits(new),
         None => check(new, false),
     }
@@ -264,7 +264,7 @@ pub fn follows(known: &State, new: &State) -> Result<(), Forgery> {
 /// The part of a state that tells whether another one is the owner's. It is small, so a state directory keeps it beside
 /// the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Anchor {
+pub struct TrustAnchor {
     pub zone: ZoneId,
     /// Base64 of the owner's signing key.
     pub owner_sign_public: String,
@@ -273,7 +273,7 @@ pub struct Anchor {
     pub cut_off: BTreeSet<NodeId>,
 }
 
-impl Anchor {
+impl TrustAnchor {
     /// `None` for a state without a zone.
     pub fn of(state: &State) -> Option<Self> {
         let zone = state.zone.as_ref()?;

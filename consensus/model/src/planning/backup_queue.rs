@@ -31,7 +31,7 @@ const OFF_WRITING_MS: u64 = OFF_MS + 1_000;
 
 /// Whether a node can back up sources now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeviceFitness {
+pub enum NodeReadiness {
     Able,
     Off,
     NoTarget,
@@ -40,7 +40,7 @@ pub enum DeviceFitness {
 }
 
 /// Returns each node's fitness, as the asking node sees it.
-pub type FitnessLookup<'a> = &'a dyn Fn(NodeId) -> DeviceFitness;
+pub type FitnessLookup<'a> = &'a dyn Fn(NodeId) -> NodeReadiness;
 
 impl State {
     /// True if a node reports no target that it can use.
@@ -103,10 +103,10 @@ pub fn hindrance(state: &State, source: &Source, seen: FitnessLookup<'_>) -> Opt
     let mut reason = WaitReason::Nobody;
     for node in state.nodes.values().filter(|node| state.can_read(node.id, source)) {
         let how = match (node.standing, seen(node.id)) {
-            (MemberState::Member, DeviceFitness::Able) => return None,
-            (MemberState::Member, DeviceFitness::Off) => WaitReason::Off,
-            (MemberState::Member, DeviceFitness::NoTarget) => WaitReason::NoTarget,
-            (MemberState::Member, DeviceFitness::Unasked) => WaitReason::Unasked,
+            (MemberState::Member, NodeReadiness::Able) => return None,
+            (MemberState::Member, NodeReadiness::Off) => WaitReason::Off,
+            (MemberState::Member, NodeReadiness::NoTarget) => WaitReason::NoTarget,
+            (MemberState::Member, NodeReadiness::Unasked) => WaitReason::Unasked,
             (MemberState::Draining, _) => WaitReason::Draining,
             (MemberState::Standby, _) => WaitReason::Standby,
             (MemberState::Faulty, _) => WaitReason::Faulty,
@@ -225,13 +225,13 @@ fn without_absent(state: &State, checkpoint: &Checkpoint, seen: FitnessLookup<'_
         }
         // A node that could not read the source leaves it to the others.
         let seen_for_task =
-            |node: NodeId| if task.passed.contains_key(&node) { DeviceFitness::Off } else { seen(node) };
+            |node: NodeId| if task.passed.contains_key(&node) { NodeReadiness::Off } else { seen(node) };
         if hindrance(state, source, &seen_for_task).is_none() {
             return Vec::new();
         }
         due.push(task);
     }
-    let is_asleep = |lease: &Lease| seen(lease.node) == DeviceFitness::Off && outlasts_silence(state, lease);
+    let is_asleep = |lease: &Lease| seen(lease.node) == NodeReadiness::Off && outlasts_silence(state, lease);
     let is_being_packed = |task: &Task| match pack_lease(state, checkpoint, task) {
         Some(lease) => !is_asleep(lease),
         None => false,
@@ -260,7 +260,7 @@ pub fn forsaken(state: &State, checkpoint: &Checkpoint) -> Vec<Command> {
         state.readers(source).next().is_none() && pack_lease(state, checkpoint, task).is_none()
     };
     let tasks: Vec<&Task> = open(checkpoint).filter(is_forsaken).collect();
-    if tasks.is_empty() { Vec::new() } else { give_up(state, checkpoint, &tasks, &|_| DeviceFitness::Able) }
+    if tasks.is_empty() { Vec::new() } else { give_up(state, checkpoint, &tasks, &|_| NodeReadiness::Able) }
 }
 
 /// Like [`let_go`], for all sources that this node cannot read, if it works on the checkpoint alone.
@@ -346,7 +346,7 @@ pub fn following(state: &State, seen: FitnessLookup<'_>, returned: bool) -> Opti
     let mut ready = Vec::new();
     for (id, (checkpoint, _)) in &waiting {
         if let Some(source) = state.sources.get(id)
-            && let Some(reader) = state.readers(source).find(|node| seen(*node) == DeviceFitness::Able)
+            && let Some(reader) = state.readers(source).find(|node| seen(*node) == NodeReadiness::Able)
         {
             ready.push((checkpoint.seq, reader, checkpoint.kind));
         }

@@ -374,10 +374,10 @@ mod tests {
 
         let running = zone.running().unwrap().clone();
         assert!(backup_queue::timeout_ms(&zone, &running) < backup_queue::OFF_AT_WORK_MS);
-        assert!(!backup_queue::is_stalled(&zone, &running, &|_| backup_queue::DeviceFitness::NoTarget), "it is heard");
-        assert!(backup_queue::is_stalled(&zone, &running, &|_| backup_queue::DeviceFitness::Off));
+        assert!(!backup_queue::is_stalled(&zone, &running, &|_| backup_queue::NodeReadiness::NoTarget), "it is heard");
+        assert!(backup_queue::is_stalled(&zone, &running, &|_| backup_queue::NodeReadiness::Off));
         assert_eq!(
-            backup_queue::let_go(&zone, &running, &|_| backup_queue::DeviceFitness::Off),
+            backup_queue::let_go(&zone, &running, &|_| backup_queue::NodeReadiness::Off),
             [],
             "it holds up nobody"
         );

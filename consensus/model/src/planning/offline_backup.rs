@@ -19,7 +19,7 @@ use crate::records::{Checkpoint, CheckpointKind, Copy, CopyState, Source, State,
 
 /// The point at which a private state forked from the zone's. The zone's own state never has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Departure {
+pub struct ForkPoint {
     pub device: NodeId,
     pub revision: u64,
     /// The zone's time.
@@ -56,7 +56,7 @@ impl Source {
 }
 
 impl State {
-    pub fn departure(&self) -> Option<&Departure> {
+    pub fn departure(&self) -> Option<&ForkPoint> {
         self.zone.as_ref()?.departure.as_ref()
     }
 
@@ -93,7 +93,7 @@ pub fn depart(zone: &State, me: NodeId) -> State {
     let unsure =
         zone.sources.values().filter(|s| s.is_only_on(me) && may_be_replaced(zone, s.id)).map(|s| s.id).collect();
     let departure =
-        Departure { device: me, revision: zone.revision, at_ms: zone.last_time_ms, seq: zone.next_seq, unsure };
+        ForkPoint { device: me, revision: zone.revision, at_ms: zone.last_time_ms, seq: zone.next_seq, unsure };
     let mut state = State { head: None, leases: [].into(), invites: [].into(), tokens: [].into(), ..zone.clone() };
     if let Some(record) = &mut state.zone {
         record.separate = true;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{NodeId, SectorId, SourceId};
 
 use crate::commands::Command;
-use crate::planning::backup_queue::{self, CheckpointOpening, DeviceFitness, FitnessLookup};
+use crate::planning::backup_queue::{self, CheckpointOpening, FitnessLookup, NodeReadiness};
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, CheckpointState, RefusedSource, Source, State, Task, TaskState};
 
@@ -142,7 +142,7 @@ pub(crate) fn groups<'a>(
 pub fn openings(state: &State, sources: &[SourceId], first: NodeId, seen: FitnessLookup<'_>) -> Vec<CheckpointOpening> {
     // The requesting node resumes by itself once it has a target again.
     let seen_hopefully =
-        |id| if id == first && seen(id) == DeviceFitness::NoTarget { DeviceFitness::Able } else { seen(id) };
+        |id| if id == first && seen(id) == NodeReadiness::NoTarget { NodeReadiness::Able } else { seen(id) };
     let free = sources.iter().filter(|id| state.obstacle(**id).is_none()).filter_map(|id| state.sources.get(id));
     let (ready, absent): (Vec<_>, Vec<_>) =
         free.partition(|s| backup_queue::hindrance(state, s, &seen_hopefully).is_none());

@@ -11,25 +11,49 @@ use zoneward_base::ids::{CheckpointId, CopyId, SectorId, SourceId, TargetId};
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Work {
     /// Continue a backup that was interrupted. Only in a zone without daemons.
-    ResumeCheckpoint { checkpoint: CheckpointId },
+    ResumeCheckpoint {
+        checkpoint: CheckpointId,
+    },
     /// Pack a source. Only in a zone with daemons.
-    Pack { checkpoint: CheckpointId, source: SourceId },
+    Pack {
+        checkpoint: CheckpointId,
+        source: SourceId,
+    },
     /// Delete the file of a copy that was abandoned or is no longer needed.
     #[serde(rename = "remove_incoming")]
-    RemoveCopy { target: TargetId, copy: CopyId },
+    RemoveCopy {
+        target: TargetId,
+        copy: CopyId,
+    },
     /// Hold a sector that waits for copies and that only one other node can read.
-    Stage { sector: SectorId },
+    Stage {
+        sector: SectorId,
+    },
     /// Make a copy that a sector lacks.
-    Copy { sector: SectorId, target: TargetId },
+    Copy {
+        sector: SectorId,
+        target: TargetId,
+    },
     /// Write the system sector of a stored checkpoint.
-    WriteSystem { checkpoint: CheckpointId },
-    Audit { target: TargetId, copy: CopyId },
+    WriteSystem {
+        checkpoint: CheckpointId,
+    },
+    Audit {
+        target: TargetId,
+        copy: CopyId,
+    },
     /// Show the newest head on a target that shows an older one, or none.
-    Publish { target: TargetId },
+    Publish {
+        target: TargetId,
+    },
     /// Close a checkpoint whose sources are all packed.
-    StoreCheckpoint { checkpoint: CheckpointId },
+    StoreCheckpoint {
+        checkpoint: CheckpointId,
+    },
     /// Record that a stored checkpoint can be found from a target.
-    FinishCheckpoint { checkpoint: CheckpointId },
+    FinishCheckpoint {
+        checkpoint: CheckpointId,
+    },
 }
 
 impl Work {

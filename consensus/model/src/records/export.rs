@@ -95,21 +95,21 @@ struct Borrowed<'a> {
 
 #[derive(Serialize, Deserialize)]
 struct Difference {
-    checkpoints: Rest<CheckpointId>,
-    layers: Rest<LayerId>,
-    sectors: Rest<SectorId>,
-    copies: Rest<CopyId>,
+    checkpoints: TableDeltaSummary<CheckpointId>,
+    layers: TableDeltaSummary<LayerId>,
+    sectors: TableDeltaSummary<SectorId>,
+    copies: TableDeltaSummary<CopyId>,
 }
 
 /// The part of a table's difference that its changed records do not show.
 #[derive(Serialize, Deserialize)]
-struct Rest<K> {
+struct TableDeltaSummary<K> {
     removed: Vec<K>,
     /// The number of records afterwards.
     count: usize,
 }
 
-impl<K: TableKey> Rest<K> {
+impl<K: TableKey> TableDeltaSummary<K> {
     fn of<V: TableRecord>(table: &RecordTable<K, V>) -> Self {
         Self { removed: Vec::new(), count: table.len() }
     }
@@ -212,10 +212,10 @@ pub fn export_state(state: &State, mut out: impl Write) -> io::Result<()> {
 pub fn export_difference(state: &State, changed: &BTreeSet<StateRow>, mut out: impl Write) -> io::Result<()> {
     let mut doc = Borrowed::without_tables(state);
     let mut rest = Difference {
-        checkpoints: Rest::of(&state.checkpoints),
-        layers: Rest::of(&state.layers),
-        sectors: Rest::of(&state.sectors),
-        copies: Rest::of(&state.copies),
+        checkpoints: TableDeltaSummary::of(&state.checkpoints),
+        layers: TableDeltaSummary::of(&state.layers),
+        sectors: TableDeltaSummary::of(&state.sectors),
+        copies: TableDeltaSummary::of(&state.copies),
     };
     for row in changed {
         match *row {

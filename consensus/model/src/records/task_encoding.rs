@@ -17,7 +17,7 @@ use zoneward_base::message::{Text, serialize_in_full};
 use crate::planning::offline_backup::ReadingOrder;
 use crate::records::table::RecordTable;
 use crate::records::{Checkpoint, SourceSkip, Task, TaskContent, TaskPool, TaskState, TaskStats};
-use crate::sources::continuous::MomentBase;
+use crate::sources::continuous::RecoveryPointBase;
 
 type Checkpoints = RecordTable<CheckpointId, Checkpoint>;
 
@@ -26,12 +26,12 @@ type Checkpoints = RecordTable<CheckpointId, Checkpoint>;
 #[serde(untagged)]
 pub enum WrittenTasks {
     All(Vec<Task>),
-    Compact(Compact),
+    Compact(TaskListDelta),
 }
 
 /// A delta. The tasks of `after` are carried over, except those of the sources in `without` and `own`.
 #[derive(Serialize, Deserialize)]
-pub struct Compact {
+pub struct TaskListDelta {
     after: CheckpointId,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     without: Vec<SourceId>,
@@ -59,7 +59,7 @@ struct OwnTask {
     #[serde(skip_serializing_if = "Option::is_none")]
     side: Option<ReadingOrder>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    base: Option<Box<MomentBase>>,
+    base: Option<Box<RecoveryPointBase>>,
 }
 
 impl OwnTask {
@@ -96,7 +96,7 @@ impl OwnTask {
     }
 }
 
-impl Compact {
+impl TaskListDelta {
     /// Both lists of tasks are in the order of their sources.
     fn new(tasks: &[Task], before: &Checkpoint) -> Self {
         let mut compact = Self { after: before.id, without: Vec::new(), own: Vec::new() };
@@ -134,7 +134,7 @@ pub fn compact(checkpoint: &Checkpoint, all: &Checkpoints) -> Checkpoint<Written
     let is_in_order = |c: &Checkpoint| c.tasks.is_sorted_by(|a, b| a.source < b.source);
     let tasks = match all.before(checkpoint.seq, checkpoint.id).next() {
         Some(before) if checkpoint.is_complete() && is_in_order(checkpoint) && is_in_order(before) => {
-            WrittenTasks::Compact(Compact::new(&checkpoint.tasks, before))
+            WrittenTasks::Compact(TaskListDelta::new(&checkpoint.tasks, before))
         }
         _ => WrittenTasks::All(checkpoint.tasks.clone()),
     };
@@ -194,7 +194,7 @@ impl<'de> Visitor<'de> for TasksVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<WrittenTasks, A::Error> {
-        Compact::deserialize(MapAccessDeserializer::new(object)).map(WrittenTasks::Compact)
+        TaskListDelta::deserialize(MapAccessDeserializer::new(object)).map(WrittenTasks::Compact)
     }
 }
 

@@ -14,7 +14,7 @@ use zoneward_base::ids::{LayerId, NodeId, SourceId};
 use zoneward_base::message::{Text, serialize_in_full};
 
 use crate::planning::offline_backup::ReadingOrder;
-use crate::sources::continuous::MomentBase;
+use crate::sources::continuous::RecoveryPointBase;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -47,7 +47,7 @@ pub struct TaskContent {
     /// Set if the source was read in an offline backup, or is taken from its journal.
     pub side: Option<ReadingOrder>,
     /// Set if the source was continuous when it was read.
-    pub base: Option<Box<MomentBase>>,
+    pub base: Option<Box<RecoveryPointBase>>,
 }
 
 impl TaskContent {
@@ -139,7 +139,7 @@ struct Flat<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     side: Option<ReadingOrder>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    base: Option<Box<MomentBase>>,
+    base: Option<Box<RecoveryPointBase>>,
 }
 
 impl Serialize for Task {

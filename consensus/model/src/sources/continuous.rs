@@ -1,7 +1,7 @@
 //! A continuous source is saved within seconds of each change. That is far too often for the raft log, so these
 //! *moments* go to a journal, and the state records only their outline.
 //!
-//! A [`MomentBase`] is a backup that moments build on. A *run* is the series of moments that one device recorded on one
+//! A [`RecoveryPointBase`] is a backup that moments build on. A *run* is the series of moments that one device recorded on one
 //! base. A [`SourceCompaction`] holds the moments that a checkpoint has taken over from journals. A moment cannot be restored
 //! without its base, so retention must keep the checkpoints that [`State::for_moments`] names.
 
@@ -37,7 +37,7 @@ impl TimeSpan {
 
 /// Marks a task that recovery points can build on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MomentBase {
+pub struct RecoveryPointBase {
     /// The checkpoint that read the source. Later ones that carry the task keep this name.
     pub id: CheckpointId,
     /// The node that read it. Only its recovery points count.
@@ -61,9 +61,9 @@ pub struct RunEnd {
     pub next: u32,
 }
 
-impl MomentBase {
+impl RecoveryPointBase {
     /// Whether a run of this base's node, on an older base, has gone beyond this one.
-    pub fn is_behind(&self, run: &FoldedRun) -> bool {
+    pub fn is_behind(&self, run: &CompactedRun) -> bool {
         match self.taken {
             Some(end) if end.base == run.base => (run.rank, run.next) > (end.rank, end.next),
             _ => run.changed_ms > self.end_ms(),
@@ -85,12 +85,12 @@ pub struct SourceCompaction {
     pub source: SourceId,
     /// The recovery points' catalog (`docs/dev/journal.md`).
     pub layers: Vec<LayerId>,
-    pub runs: Vec<FoldedRun>,
+    pub runs: Vec<CompactedRun>,
 }
 
 /// Consecutive recovery points of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FoldedRun {
+pub struct CompactedRun {
     pub run: LayerId,
     pub base: CheckpointId,
     /// The order among the runs of its base.
@@ -112,8 +112,8 @@ pub enum ContinuousStep {
     /// Begins a compaction's catalog.
     OpenFold { layer: LayerId },
     /// That catalog is sealed, with these recovery points.
-    Folded { layer: LayerId, runs: Vec<FoldedRun> },
-    /// Makes the task a [`MomentBase`].
+    Folded { layer: LayerId, runs: Vec<CompactedRun> },
+    /// Makes the task a [`RecoveryPointBase`].
     Read { read_ms: u64, log: Option<TimeSpan> },
 }
 
@@ -147,7 +147,7 @@ impl State {
     }
 
     /// The bases of a source, oldest first, each in the first checkpoint that still holds it.
-    pub fn bases(&self, source: SourceId) -> Vec<(&Checkpoint, &Task, MomentBase)> {
+    pub fn bases(&self, source: SourceId) -> Vec<(&Checkpoint, &Task, RecoveryPointBase)> {
         let mut bases = Vec::new();
         if !self.has_base() {
             return bases;

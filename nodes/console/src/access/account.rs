@@ -15,16 +15,22 @@ use crate::access::login;
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, heading, name, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/account")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let Some(person) = &own.person else { return Ok(v.redirect("browsers")) };
     v.show(&api, page(&v, person, fields.has("saved").then_some(Ok(())))).await
 }
 
 #[post("/account")]
-pub async fn change(api: Data<Api>, req: HttpRequest, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn change(
+    api: Data<Api>,
+    req: HttpRequest,
+    v: PageRequest,
+    own: ReqData<SignedIn>,
+    fields: Fields,
+) -> PageResult {
     let person = own.person.as_ref().ok_or_else(actions::people::no_person)?;
     let [old, new, again] = ["old", "password", "again"].map(|field| Zeroizing::new(fields.text(field)));
     let by = (own.id.as_str(), req.peer_addr().map(|peer| peer.ip()));
@@ -40,13 +46,13 @@ pub async fn change(api: Data<Api>, req: HttpRequest, v: Visit, own: ReqData<Sig
 }
 
 #[post("/account/out")]
-pub async fn sign_out(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+pub async fn sign_out(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     actions::browsers::sign_out(&api, &own.id).await?;
     Ok(v.redirect("login"))
 }
 
 /// The fields `password` and `again`, each with its own error.
-pub fn new_password_fields(v: &Visit, fault: Option<&PersonFault>) -> Markup {
+pub fn new_password_fields(v: &PageRequest, fault: Option<&PersonFault>) -> Markup {
     let least = LENGTH.start();
     let most = LENGTH.end();
     let weak = match fault {
@@ -67,7 +73,7 @@ pub fn new_password_fields(v: &Visit, fault: Option<&PersonFault>) -> Markup {
     }
 }
 
-fn page(v: &Visit, person: &PersonView, outcome: Option<Result<(), &PersonFault>>) -> Page {
+fn page(v: &PageRequest, person: &PersonView, outcome: Option<Result<(), &PersonFault>>) -> Page {
     let fault = outcome.and_then(Result::err);
     let old = match fault {
         Some(PersonFault::Old(wait @ SignInRefusal::Wait { .. })) => Some(login::fault(v, *wait, true)),

@@ -10,10 +10,10 @@ use zoneward_ops::text::units::utc_time;
 
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{StatusColor, back, heading, name, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/deeds")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let skip = fields.text("skip").parse().unwrap_or(0);
     v.show(&api, page(&v, &audit_log(&api, skip).await?, skip)).await
 }
@@ -48,7 +48,7 @@ pub fn page_name(api: &Api, path: &str) -> String {
     }
 }
 
-fn act(v: &Visit, act: ConsoleAct) -> String {
+fn act(v: &PageRequest, act: ConsoleAct) -> String {
     match act {
         ConsoleAct::SignIn => say!(v, "Sign-in"),
         ConsoleAct::SignOut => say!(v, "Sign-out"),
@@ -92,7 +92,7 @@ fn act(v: &Visit, act: ConsoleAct) -> String {
     }
 }
 
-fn row(v: &Visit, entry: &AuditEntry) -> Markup {
+fn row(v: &PageRequest, entry: &AuditEntry) -> Markup {
     html! {
         tr {
             th scope="row" {
@@ -106,7 +106,7 @@ fn row(v: &Visit, entry: &AuditEntry) -> Markup {
     }
 }
 
-fn page(v: &Visit, all: &[AuditEntry], skip: usize) -> Page {
+fn page(v: &PageRequest, all: &[AuditEntry], skip: usize) -> Page {
     let title = say!(v, "Audit log");
     let second = say!(
         v,

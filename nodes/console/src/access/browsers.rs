@@ -13,17 +13,17 @@ use crate::access::account::new_password_fields;
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{self, back, heading, name};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 type Outcome<'a> = Option<Result<(), &'a PersonFault>>;
 
 #[get("/browsers")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     v.show(&api, page(&v, &browsers(&api), &own.id, fields.has("saved").then_some(Ok(())))).await
 }
 
 #[post("/browsers")]
-pub async fn set_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn set_password(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let [text, again] = ["password", "again"].map(|field| Zeroizing::new(fields.text(field)));
     let fault = match text == again {
         false => PersonFault::Differs,
@@ -36,25 +36,25 @@ pub async fn set_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fiel
 }
 
 #[post("/browsers/no-password")]
-pub async fn remove_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+pub async fn remove_password(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     // Only a new password can be weak.
     let _ = actions::browsers::set_password(&api, None, &own.id).await?;
     Ok(v.redirect("browsers"))
 }
 
 #[post("/browsers/lock")]
-pub async fn lock(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+pub async fn lock(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     actions::browsers::lock(&api, &own.id).await?;
     Ok(v.redirect(""))
 }
 
 #[post("/browsers/{id}/out")]
-pub async fn sign_out(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>) -> PageResult {
+pub async fn sign_out(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, id: Path<String>) -> PageResult {
     actions::browsers::sign_out(&api, &id).await?;
     Ok(v.redirect(if *id == own.id { "login" } else { "browsers" }))
 }
 
-fn row(v: &Visit, browser: &BrowserView, is_own: bool) -> Markup {
+fn row(v: &PageRequest, browser: &BrowserView, is_own: bool) -> Markup {
     let used = match (is_own, browser.locked) {
         (true, _) => say!(v, "This browser"),
         (false, true) => say!(v, "Locked, used {ago}", ago = v.ago(&browser.used)),
@@ -80,7 +80,7 @@ fn row(v: &Visit, browser: &BrowserView, is_own: bool) -> Markup {
     }
 }
 
-fn password_form(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
+fn password_form(v: &PageRequest, is_set: bool, outcome: Outcome) -> Markup {
     html! {
         form.card method="post" action=(v.to("browsers")) {
             (new_password_fields(v, outcome.and_then(Result::err)))
@@ -89,7 +89,7 @@ fn password_form(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
     }
 }
 
-fn password(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
+fn password(v: &PageRequest, is_set: bool, outcome: Outcome) -> Markup {
     html! {
         section {
             h2 { (say!(v, "Password")) }
@@ -113,7 +113,7 @@ fn password(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
     }
 }
 
-fn page(v: &Visit, all: &BrowsersView, own: &str, outcome: Outcome) -> Page {
+fn page(v: &PageRequest, all: &BrowsersView, own: &str, outcome: Outcome) -> Page {
     let first = match all.items.len() {
         ..=1 => say!(v, "Only this browser is signed in"),
         n => say!(v, "{n} browsers are signed in"),

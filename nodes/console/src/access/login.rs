@@ -18,7 +18,7 @@ use crate::visit::{encoded, header, own_page};
 use crate::widgets::form::Fields;
 use crate::widgets::frame;
 use crate::widgets::parts::{StatusColor, callout, command, name};
-use crate::{Page, PageResult, Visit};
+use crate::{Page, PageRequest, PageResult};
 
 /// The most that browsers allow: 400 days. The node expires an unused sign-in much earlier.
 const COOKIE_S: u32 = 400 * 24 * 3600;
@@ -54,7 +54,7 @@ impl LoginForm {
     }
 
     /// Reports at once if the link's code is spent.
-    pub fn checked(self, console_auth: &ConsoleAuth, v: &Visit) -> Self {
+    pub fn checked(self, console_auth: &ConsoleAuth, v: &PageRequest) -> Self {
         let spent = console_auth.codes().spent(&self.code, v.now_ms);
         if let Some(spent) = spent { self.refused(SignInRefusal::Spent(spent)) } else { self }
     }
@@ -65,7 +65,7 @@ impl LoginForm {
 }
 
 /// Sends a browser here, and afterwards back to the page that it asked for.
-pub fn ask_to_sign_in(v: &Visit) -> HttpResponse {
+pub fn ask_to_sign_in(v: &PageRequest) -> HttpResponse {
     match v.address() {
         _ if v.posted => v.redirect("login?unsent"),
         next if next.is_empty() || next.len() > NEXT_LEN_MAX => v.redirect("login"),
@@ -75,7 +75,7 @@ pub fn ask_to_sign_in(v: &Visit) -> HttpResponse {
 
 /// It consumes no code, so a preview of the link does no harm.
 #[get("/login")]
-pub async fn show(api: Data<Api>, req: HttpRequest, v: Visit) -> HttpResponse {
+pub async fn show(api: Data<Api>, req: HttpRequest, v: PageRequest) -> HttpResponse {
     let standing = admit(&api, &secrets(&api, &req), false);
     let form = LoginForm::of(&req, &standing);
     if matches!(standing, SignInStatus::In(_)) {
@@ -85,7 +85,7 @@ pub async fn show(api: Data<Api>, req: HttpRequest, v: Visit) -> HttpResponse {
 }
 
 #[post("/login")]
-pub async fn enter(api: Data<Api>, req: HttpRequest, v: Visit, fields: Fields) -> PageResult {
+pub async fn enter(api: Data<Api>, req: HttpRequest, v: PageRequest, fields: Fields) -> PageResult {
     let old = secrets(&api, &req);
     let form = LoginForm { name: fields.text("name"), ..LoginForm::of(&req, &admit(&api, &old, false)) };
     let visitor =
@@ -109,7 +109,7 @@ pub fn welcome(req: &HttpRequest, console_auth: &ConsoleAuth, secret: &str, to: 
     HttpResponse::SeeOther().insert_header((LOCATION, to)).insert_header((SET_COOKIE, cookie)).finish()
 }
 
-pub fn fault(v: &Visit, refusal: SignInRefusal, password: bool) -> String {
+pub fn fault(v: &PageRequest, refusal: SignInRefusal, password: bool) -> String {
     match refusal {
         SignInRefusal::Spent(SpentCode::Used) => say!(v, "This code was already used."),
         SignInRefusal::Spent(SpentCode::Expired) => say!(v, "This code has expired."),
@@ -125,7 +125,7 @@ pub fn fault(v: &Visit, refusal: SignInRefusal, password: bool) -> String {
     }
 }
 
-fn field(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Markup {
+fn field(v: &PageRequest, entrance: &LoginInfo, form: &LoginForm) -> Markup {
     let hidden = entrance.password && form.code.is_empty();
     let asks_name = entrance.people && form.code.is_empty();
     html! {
@@ -147,7 +147,7 @@ fn field(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Markup {
     }
 }
 
-pub fn page(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Page {
+pub fn page(v: &PageRequest, entrance: &LoginInfo, form: &LoginForm) -> Page {
     let zone = name(&entrance.zone);
     let title = if form.locked { say!(v, "Locked") } else { say!(v, "Sign in") };
     let action = if form.next.is_empty() { "login".to_owned() } else { format!("login?next={}", encoded(&form.next)) };
@@ -185,7 +185,7 @@ pub fn page(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Page {
 #[cfg(test)]
 pub fn examples() -> Vec<crate::Example> {
     use crate::Example;
-    fn draw(v: &Visit, password: bool, form: LoginForm) -> Page {
+    fn draw(v: &PageRequest, password: bool, form: LoginForm) -> Page {
         page(v, &LoginInfo { zone: "home".into(), password, people: !form.name.is_empty() }, &form)
     }
     fn refused(refusal: SignInRefusal) -> LoginForm {

@@ -14,7 +14,7 @@ use crate::access::account::new_password_fields;
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{StatusColor, back, heading, name, on_devices, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 const ROLES: [(PersonRole, &str); 3] =
     [(PersonRole::Member, "member"), (PersonRole::Viewer, "viewer"), (PersonRole::Owner, "owner")];
@@ -25,36 +25,42 @@ pub fn configure(config: &mut ServiceConfig) {
 }
 
 #[get("/people")]
-async fn list(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+async fn list(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     v.show(&api, list_page(&v, &people(&api, v.now_ms), own.person.is_some())).await
 }
 
 #[get("/people/new")]
-async fn new(api: Data<Api>, v: Visit) -> PageResult {
+async fn new(api: Data<Api>, v: PageRequest) -> PageResult {
     let profile = Profile { role: PersonRole::Member, ..Profile::default() };
     v.show(&api, page(&v, &people(&api, v.now_ms).folders, &PersonView { profile, ..PersonView::default() }, None))
         .await
 }
 
 #[get("/people/{id}")]
-async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+async fn show(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let all = people(&api, v.now_ms);
     let person = all.people.iter().find(|person| person.id == *id).ok_or_else(no_person)?;
     v.show(&api, page(&v, &all.folders, person, fields.has("saved").then_some(Ok(())))).await
 }
 
 #[post("/people/new")]
-async fn add(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+async fn add(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     save(&api, &v, None, &own, &fields).await
 }
 
 #[post("/people/{id}")]
-async fn change(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+async fn change(
+    api: Data<Api>,
+    v: PageRequest,
+    id: Path<String>,
+    own: ReqData<SignedIn>,
+    fields: Fields,
+) -> PageResult {
     save(&api, &v, Some(&id), &own, &fields).await
 }
 
 #[post("/people/{id}/remove")]
-async fn remove(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
+async fn remove(api: Data<Api>, v: PageRequest, id: Path<String>, own: ReqData<SignedIn>) -> PageResult {
     actions::remove(&api, &id, &own.id).await?;
     Ok(v.redirect("people"))
 }
@@ -70,7 +76,7 @@ fn profile(fields: &Fields) -> Result<Profile, Problem> {
     Ok(Profile { name: fields.text("name"), role, sources: sources.collect::<Result<_, _>>()?, days })
 }
 
-async fn save(api: &Data<Api>, v: &Visit, id: Option<&str>, own: &SignedIn, fields: &Fields) -> PageResult {
+async fn save(api: &Data<Api>, v: &PageRequest, id: Option<&str>, own: &SignedIn, fields: &Fields) -> PageResult {
     let [password, again] = ["password", "again"].map(|field| Zeroizing::new(fields.text(field)));
     let profile = profile(fields)?;
     let done = if password == again {
@@ -89,7 +95,7 @@ async fn save(api: &Data<Api>, v: &Visit, id: Option<&str>, own: &SignedIn, fiel
 }
 
 /// A role's name, and what it may do.
-fn role(v: &Visit, role: PersonRole) -> (String, String) {
+fn role(v: &PageRequest, role: PersonRole) -> (String, String) {
     match role {
         PersonRole::Member => (say!(v, "Member"), say!(v, "Can find and restore only their own files")),
         PersonRole::Viewer => (say!(v, "Viewer"), say!(v, "Can only see whether the backups are healthy")),
@@ -97,7 +103,7 @@ fn role(v: &Visit, role: PersonRole) -> (String, String) {
     }
 }
 
-fn row(v: &Visit, folders: &[FolderView], person: &PersonView) -> Markup {
+fn row(v: &PageRequest, folders: &[FolderView], person: &PersonView) -> Markup {
     let theirs = folders.iter().filter(|folder| person.profile.sources.contains(&folder.id));
     html! {
         tr {
@@ -113,7 +119,7 @@ fn row(v: &Visit, folders: &[FolderView], person: &PersonView) -> Markup {
 }
 
 /// `is_person`: the visitor has a sign-in of their own.
-fn list_page(v: &Visit, all: &PeopleView, is_person: bool) -> Page {
+fn list_page(v: &PageRequest, all: &PeopleView, is_person: bool) -> Page {
     let first = match all.people.len() {
         0 => say!(v, "Nobody has their own account yet"),
         1 => say!(v, "One person has their own account"),
@@ -136,7 +142,7 @@ fn list_page(v: &Visit, all: &PeopleView, is_person: bool) -> Page {
     Page::new(MenuEntry::Setup, say!(v, "People"), body)
 }
 
-fn folders(v: &Visit, all: &[FolderView], profile: &Profile, fault: Option<&PersonFault>) -> Markup {
+fn folders(v: &PageRequest, all: &[FolderView], profile: &Profile, fault: Option<&PersonFault>) -> Markup {
     html! {
         fieldset.stack {
             legend { (say!(v, "A member's folders")) }
@@ -158,7 +164,7 @@ fn folders(v: &Visit, all: &[FolderView], profile: &Profile, fault: Option<&Pers
 }
 
 /// The form of one person. A new one has no id.
-fn page(v: &Visit, all: &[FolderView], person: &PersonView, outcome: Option<Result<(), &PersonFault>>) -> Page {
+fn page(v: &PageRequest, all: &[FolderView], person: &PersonView, outcome: Option<Result<(), &PersonFault>>) -> Page {
     let profile = &person.profile;
     let fault = outcome.and_then(Result::err);
     let is_new = person.id.is_empty();

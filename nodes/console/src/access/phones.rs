@@ -11,19 +11,19 @@ use zoneward_http::api::{Api, Problem};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, back, heading, name};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// The choice of one's own phone.
 const OWNER: &str = "owner";
 
 #[get("/phones")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     let is_open = api.console_auth.browsers().lets_phones_in();
     v.show(&api, page(&v, &people(&api, v.now_ms).people, is_open)).await
 }
 
 #[post("/phones")]
-pub async fn let_in(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn let_in(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let whose = Some(fields.text("whose")).filter(|whose| !whose.is_empty());
     let whose = whose.ok_or_else(|| Problem::value("/whose", "choose one of the options on the page"))?;
     // A person's phone must lose access with that person.
@@ -32,12 +32,12 @@ pub async fn let_in(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fi
 }
 
 #[post("/phones/close")]
-pub async fn close(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn close(api: Data<Api>, v: PageRequest) -> PageResult {
     phones::shut_out(&api).await?;
     Ok(v.redirect("phones"))
 }
 
-fn page(v: &Visit, people: &[PersonView], is_open: bool) -> Page {
+fn page(v: &PageRequest, people: &[PersonView], is_open: bool) -> Page {
     let title = say!(v, "Connect a phone");
     let second = say!(
         v,
@@ -63,7 +63,7 @@ fn page(v: &Visit, people: &[PersonView], is_open: bool) -> Page {
     Page::new(MenuEntry::Setup, title, body)
 }
 
-fn qr(v: &Visit, text: &str) -> Markup {
+fn qr(v: &PageRequest, text: &str) -> Markup {
     html! {
         @if let Some((side, squares)) = zoneward_http::qr::path(text) {
             svg.qr viewBox=(format!("0 0 {side} {side}")) role="img" aria-label=(say!(v, "QR code")) { path d=(squares) {} }
@@ -71,7 +71,7 @@ fn qr(v: &Visit, text: &str) -> Markup {
     }
 }
 
-fn code_page(v: &Visit, pass: &PhonePass) -> Page {
+fn code_page(v: &PageRequest, pass: &PhonePass) -> Page {
     let title = say!(v, "Scan this with the phone's camera");
     let second = say!(v, "The phone must be on the same network. The code works once and expires after 10 minutes.");
     let body = html! {

@@ -14,12 +14,12 @@ use crate::widgets::parts::{
 };
 use crate::widgets::time::PointInTime;
 use crate::widgets::work;
-use crate::{MenuEntry, Page, Visit};
+use crate::{MenuEntry, Page, PageRequest};
 
 /// Lines about single paths, over all sources.
 const WARNINGS_MAX: usize = 100;
 
-pub fn page(v: &Visit, b: &BackupDetails) -> Page {
+pub fn page(v: &PageRequest, b: &BackupDetails) -> Page {
     let c = &b.checkpoint;
     let first = match b.outcome {
         _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting"),
@@ -55,7 +55,7 @@ pub fn page(v: &Visit, b: &BackupDetails) -> Page {
     Page::new(MenuEntry::Activity, say!(v, "Checkpoint {seq}"), body).busy(b.running.is_some())
 }
 
-fn progress(v: &Visit, r: &RunningView) -> Markup {
+fn progress(v: &PageRequest, r: &RunningView) -> Markup {
     html! {
         (work::backup(v, r, work::ReasonDetail::Whole, stop_button(v, &r.id)))
         table { tbody {
@@ -76,7 +76,7 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
     }
 }
 
-fn figures(v: &Visit, s: &RunningSource) -> Markup {
+fn figures(v: &PageRequest, s: &RunningSource) -> Markup {
     html! {
         @if let Some(total) = s.total_bytes { span.hush.number {
             (say!(v, "{done} of {total}", done = bytes(s.done_bytes), total = bytes(total)))
@@ -87,15 +87,15 @@ fn figures(v: &Visit, s: &RunningSource) -> Markup {
 }
 
 /// The zone forgets the name of a removed source that no backup holds.
-fn removed_source(v: &Visit) -> String {
+fn removed_source(v: &PageRequest) -> String {
     say!(v, "A removed source")
 }
 
-fn source_name(v: &Visit, known: Option<&String>) -> Markup {
+fn source_name(v: &PageRequest, known: Option<&String>) -> Markup {
     html! { @match known { Some(path) => (name(path)), None => (removed_source(v)) } }
 }
 
-fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
+fn left_out(v: &PageRequest, b: &BackupDetails) -> Markup {
     let c = &b.checkpoint;
     let source = |r: &RefusedView, tone, effect: String| {
         let named = source_name(v, b.names.get(&r.source));
@@ -134,7 +134,7 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
     }
 }
 
-fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
+fn stored(v: &PageRequest, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
     let checkpoint = &b.checkpoint.id;
     html! {
         h2 { (say!(v, "Contents")) }
@@ -168,7 +168,7 @@ fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
     }
 }
 
-fn log(v: &Visit, lines: &[(u64, RunLogEvent)]) -> Markup {
+fn log(v: &PageRequest, lines: &[(u64, RunLogEvent)]) -> Markup {
     let device_name = |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former node"));
     let text = |happening: &RunLogEvent| match happening {
         RunLogEvent::Begun { device } => named(say!(v, "@ started the backup."), &[&device_name(device)]),

@@ -10,10 +10,10 @@ use zoneward_ops::errors::table;
 
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, name, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[post("/activity/{id}")]
-pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn change(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let planned_action = match fields.text("do").as_str() {
         "pin" => KeepingChange::Pin,
         "unpin" => KeepingChange::Unpin,
@@ -32,14 +32,14 @@ pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
     }
 }
 
-fn bad_label(v: &Visit, backup: &str) -> Page {
+fn bad_label(v: &PageRequest, backup: &str) -> Page {
     let title = say!(v, "This label is not valid");
     let rule = say!(v, "Enter a few words without commas.");
     let body = html! { (parts::back(v, backup, say!(v, "The checkpoint"))) (parts::heading(&title, rule)) };
     Page::new(MenuEntry::Activity, title, body)
 }
 
-pub fn section(v: &Visit, id: &str, k: &KeepingView) -> Markup {
+pub fn section(v: &PageRequest, id: &str, k: &KeepingView) -> Markup {
     let page = format!("activity/{id}");
     let grace = v.span(k.grace_s.into());
     let button =

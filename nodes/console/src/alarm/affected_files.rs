@@ -8,12 +8,12 @@ use zoneward_ops::text::units::bytes;
 use zoneward_pictures::PictureFormat;
 
 use super::address;
-use crate::Visit;
+use crate::PageRequest;
 use crate::widgets::addresses::{self, of_version};
 use crate::widgets::form::Field;
 use crate::widgets::parts::{self, ByteProgress, Icon, icon, moment_warnings, name, named};
 
-pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
+pub fn offer(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
     if found.reading.is_some() {
         let label = html! { (say!(v, "Checking each changed file. This page updates automatically.")) };
         let progress = ByteProgress { done: 0, total: None, bytes_per_second: 0, seconds_left: None };
@@ -52,7 +52,7 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
 }
 
 /// A ZIP file, or a new folder on this node.
-fn copies(v: &Visit, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
+fn copies(v: &PageRequest, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
     let hint = say!(v, "The folder is created on the node that runs this console, and must not already exist.");
     html! {
         div.row {
@@ -74,7 +74,7 @@ fn inside<'a>(s: &AlarmedSource, path: &'a str) -> &'a str {
     path.strip_prefix(&s.name).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path)
 }
 
-pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
+pub fn lists(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
     html! {
         @if !found.items.is_empty() {
             h2 { (say!(v, "Encrypted or damaged files")) }
@@ -100,7 +100,7 @@ pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     }
 }
 
-fn row(v: &Visit, s: &AlarmedSource, file: &RuinedFileView) -> Markup {
+fn row(v: &PageRequest, s: &AlarmedSource, file: &RuinedFileView) -> Markup {
     let is_picture = PictureFormat::of_name(&file.path).is_some();
     let harm = match (file.harm, &file.remains) {
         (FileHarm::OtherName, None) => say!(v, "Missing, or renamed to an unknown name"),

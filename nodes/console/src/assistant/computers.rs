@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
 
-use super::{Computer, FormRetry, Page, Visit, button, failure, live, page, secret, start, warnings};
+use super::{Computer, FormRetry, Page, PageRequest, button, failure, live, page, secret, start, warnings};
 use crate::widgets::form::Field;
 use crate::widgets::parts::{self, Icon, StatusColor, command, heading, hero, name, named};
 
@@ -26,7 +26,7 @@ pub struct JoinProgress {
 }
 
 /// `replaces` is the preselected lost computer.
-pub fn invite(v: &Visit, c: &Computer, replaces: &str, retry: &FormRetry) -> Page {
+pub fn invite(v: &PageRequest, c: &Computer, replaces: &str, retry: &FormRetry) -> Page {
     let title = say!(v, "Add a computer");
     let mut whom = vec![(String::new(), say!(v, "None: this is an additional computer"))];
     whom.extend(c.lost.iter().map(|lost| (lost.clone(), lost.clone())));
@@ -48,7 +48,7 @@ fn words(words: &str) -> Markup {
     html! { p.words { (name(words)) } }
 }
 
-pub fn invitation(v: &Visit, i: &ComputerInvitation, warned: &[Text]) -> Page {
+pub fn invitation(v: &PageRequest, i: &ComputerInvitation, warned: &[Text]) -> Page {
     let answer = |label: String, quiet, visitor| parts::post(v, "invitation", label, quiet, &[("visitor", visitor)]);
     let waiting = |first: String, second: String| hero(StatusColor::Plain, Icon::Device, first, second, html! {});
     let (top, rest) = match (&i.end, &i.visitor) {
@@ -94,7 +94,7 @@ pub fn invitation(v: &Visit, i: &ComputerInvitation, warned: &[Text]) -> Page {
     live(say!(v, "Add a computer"), html! { (top) div #rest .stack data-live { (rest) } })
 }
 
-pub fn join(v: &Visit, retry: &FormRetry) -> Page {
+pub fn join(v: &PageRequest, retry: &FormRetry) -> Page {
     let title = say!(v, "Add this computer");
     let second = say!(
         v,
@@ -112,7 +112,7 @@ pub fn join(v: &Visit, retry: &FormRetry) -> Page {
     retry.finish(page(title, body))
 }
 
-pub fn joining(v: &Visit, j: &JoinProgress, warned: &[Text]) -> Page {
+pub fn joining(v: &PageRequest, j: &JoinProgress, warned: &[Text]) -> Page {
     let (top, rest) = match (&j.end, &j.words) {
         (Some(Ok(is_successor)), _) => {
             let second = say!(v, "It uses the same backup targets as your other computers.");

@@ -6,12 +6,12 @@ use zoneward_http::console_auth::password::LENGTH;
 use zoneward_ops::targets::disks::AttachedDisk;
 use zoneward_ops::text::units::shown;
 
-use super::{Computer, FormRetry, Page, Visit, button, encoded, live, missing, page, secret, start, warnings};
+use super::{Computer, FormRetry, Page, PageRequest, button, encoded, live, missing, page, secret, start, warnings};
 use crate::widgets::disks;
 use crate::widgets::form::Field;
 use crate::widgets::parts::{Icon, StatusColor, back, callout, heading, hero, name, named, state};
 
-pub fn disk(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
+pub fn disk(v: &PageRequest, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     let title = say!(v, "Choose a disk for your backups");
     let pick = |disk: &AttachedDisk| {
         let point = disk.point().map(|point| encoded(point.as_os_str().as_encoded_bytes())).unwrap_or_default();
@@ -26,7 +26,7 @@ pub fn disk(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     live(title, body)
 }
 
-fn new_passphrase(v: &Visit, label: String, retry: &FormRetry) -> Markup {
+fn new_passphrase(v: &PageRequest, label: String, retry: &FormRetry) -> Markup {
     let least = LENGTH.start();
     let weak = say!(v, "This passphrase is too short or too easy to guess.");
     html! {
@@ -37,7 +37,7 @@ fn new_passphrase(v: &Visit, label: String, retry: &FormRetry) -> Markup {
     }
 }
 
-pub fn passphrase(v: &Visit, disk: Option<&AttachedDisk>, retry: &FormRetry) -> Page {
+pub fn passphrase(v: &PageRequest, disk: Option<&AttachedDisk>, retry: &FormRetry) -> Page {
     let title = say!(v, "Choose a passphrase");
     let second = say!(v, "You need it to add a computer. Backups run without it.");
     let body = html! {
@@ -61,7 +61,7 @@ pub fn passphrase(v: &Visit, disk: Option<&AttachedDisk>, retry: &FormRetry) -> 
     retry.finish(page(title, body))
 }
 
-pub fn change(v: &Visit, c: &Computer, retry: &FormRetry) -> Page {
+pub fn change(v: &PageRequest, c: &Computer, retry: &FormRetry) -> Page {
     let title = say!(v, "Choose a new passphrase");
     let body = html! {
         (start(v))
@@ -76,14 +76,14 @@ pub fn change(v: &Visit, c: &Computer, retry: &FormRetry) -> Page {
     retry.finish(page(title, body))
 }
 
-pub fn changed(v: &Visit, warned: &[Text]) -> Page {
+pub fn changed(v: &PageRequest, warned: &[Text]) -> Page {
     let title = say!(v, "Your passphrase was changed");
     let second = say!(v, "You need it to add a computer.");
     let top = hero(StatusColor::Good, Icon::Tick, &title, second, button(v, "", say!(v, "Done")));
     page(title, html! { (top) (warnings(v, warned)) })
 }
 
-pub fn folders(v: &Visit, c: &Computer, warned: &[Text], retry: &FormRetry) -> Page {
+pub fn folders(v: &PageRequest, c: &Computer, warned: &[Text], retry: &FormRetry) -> Page {
     let title = say!(v, "What should be backed up?");
     let second = say!(v, "The first backup starts immediately. After that, one runs every night.");
     let body = html! {

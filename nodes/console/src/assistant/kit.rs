@@ -3,11 +3,11 @@
 use maud::html;
 use zoneward_base::message::Text;
 
-use super::{FormRetry, Page, Visit, page, start, warnings};
+use super::{FormRetry, Page, PageRequest, page, start, warnings};
 use crate::widgets::form::Field;
 use crate::widgets::parts::heading;
 
-fn what(v: &Visit) -> String {
+fn what(v: &PageRequest) -> String {
     say!(
         v,
         "If you lose all your computers, only the kit's 24 recovery words can unlock the backups. No one can \
@@ -16,7 +16,7 @@ fn what(v: &Visit) -> String {
 }
 
 /// `asked` has the numbers of the words that prove it. `next` is the page afterwards.
-pub fn print(v: &Visit, asked: &[usize], next: &str, warned: &[Text], retry: &FormRetry) -> Page {
+pub fn print(v: &PageRequest, asked: &[usize], next: &str, warned: &[Text], retry: &FormRetry) -> Page {
     let title = say!(v, "Print the recovery kit");
     let names: Vec<_> = asked.iter().map(|n| format!("word-{n}")).collect();
     let body = html! {
@@ -44,7 +44,7 @@ pub fn print(v: &Visit, asked: &[usize], next: &str, warned: &[Text], retry: &Fo
     retry.finish(page(title, body))
 }
 
-pub fn renew(v: &Visit, retry: &FormRetry) -> Page {
+pub fn renew(v: &PageRequest, retry: &FormRetry) -> Page {
     let title = say!(v, "Test the recovery kit");
     let body = html! {
         (start(v))

@@ -8,7 +8,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::targets::disks::AttachedDisk;
 use zoneward_ops::zone::recover::progress::RecoveryStatus;
 
-use super::{FormRetry, Page, Visit, button, encoded, failure, live, page, start, warnings};
+use super::{FormRetry, Page, PageRequest, button, encoded, failure, live, page, start, warnings};
 use crate::alarm;
 use crate::recovery::running;
 use crate::widgets::disks;
@@ -38,7 +38,7 @@ pub struct ReturnProgress {
     pub has_corruption: bool,
 }
 
-pub fn place(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
+pub fn place(v: &PageRequest, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     let title = say!(v, "Where are the backups?");
     let pick = |disk: &AttachedDisk| {
         let point = disk.point().map(|point| encoded(point.as_os_str().as_encoded_bytes())).unwrap_or_default();
@@ -54,7 +54,7 @@ pub fn place(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
 }
 
 /// `place` is a folder, a login code, or empty.
-pub fn open(v: &Visit, place: &str, retry: &FormRetry) -> Page {
+pub fn open(v: &PageRequest, place: &str, retry: &FormRetry) -> Page {
     let title = say!(v, "Enter the 24 recovery words");
     let body = html! {
         (back(v, "loss", say!(v, "Choose a different location")))
@@ -71,7 +71,7 @@ pub fn open(v: &Visit, place: &str, retry: &FormRetry) -> Page {
     retry.finish(page(title, body))
 }
 
-pub fn found(v: &Visit, found: &FoundZone, warned: &[Text]) -> Page {
+pub fn found(v: &PageRequest, found: &FoundZone, warned: &[Text]) -> Page {
     let title = say!(v, "Found your backups");
     let second = match found.newest_ms {
         Some(at) => {
@@ -117,7 +117,7 @@ pub fn found(v: &Visit, found: &FoundZone, warned: &[Text]) -> Page {
 }
 
 /// `None`: a recovery was interrupted, and nothing works on it now.
-pub fn returning(v: &Visit, r: Option<&ReturnProgress>, warned: &[Text]) -> Page {
+pub fn returning(v: &PageRequest, r: Option<&ReturnProgress>, warned: &[Text]) -> Page {
     let again = || parts::post(v, "return", say!(v, "Resume the recovery"), false, &[]);
     let end = r.map_or(Some(&Ok(false)), |r| r.end.as_ref());
     let top = match end {

@@ -8,7 +8,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind};
 use zoneward_ops::zone::recover::pending::{ConsentRequest, PendingItemKind};
 
-use super::{Computer, FormRetry, Page, Visit, button, encoded, failure, live, page, secret, start, warnings};
+use super::{Computer, FormRetry, Page, PageRequest, button, encoded, failure, live, page, secret, start, warnings};
 use crate::widgets::parts::{self, Icon, StatusColor, english_sentence, heading, hero, name, named, sentence};
 use crate::{alarm, plain_language, to_do};
 
@@ -33,7 +33,7 @@ pub struct CorruptedFolder {
     pub alarm: Option<AlarmView>,
 }
 
-fn ruined(v: &Visit, c: &Computer, folder: &CorruptedFolder) -> Markup {
+fn ruined(v: &PageRequest, c: &Computer, folder: &CorruptedFolder) -> Markup {
     let source = [("source", folder.source.as_str())];
     html! {
         section.card.stack {
@@ -50,7 +50,7 @@ fn ruined(v: &Visit, c: &Computer, folder: &CorruptedFolder) -> Markup {
     }
 }
 
-fn undone(v: &Visit, list: &PendingItems) -> Markup {
+fn undone(v: &PageRequest, list: &PendingItems) -> Markup {
     html! { @if let Some(undone) = &list.undone { div.card {
         p { strong { (say!(v, "{files} restored.", files = v.many(undone.restored, "good file was", "good files were"))) } }
         (alarm::undone::notes(v, undone))
@@ -62,7 +62,7 @@ fn last_word(offer: String, cost: String, action: Markup) -> Markup {
     html! { details { summary { (offer) } p { (cost) } (action) } }
 }
 
-fn give_up(v: &Visit, row: &str) -> Markup {
+fn give_up(v: &PageRequest, row: &str) -> Markup {
     last_word(
         say!(v, "Do not restore"),
         say!(v, "It will no longer appear in this list. Its checkpoints are kept."),
@@ -70,7 +70,7 @@ fn give_up(v: &Visit, row: &str) -> Markup {
     )
 }
 
-fn wishes(v: &Visit, all: &[ConsentRequest]) -> Markup {
+fn wishes(v: &PageRequest, all: &[ConsentRequest]) -> Markup {
     html! {
         section.card.stack {
             h2 { (say!(v, "If you agree, this computer will")) }
@@ -87,7 +87,7 @@ fn wishes(v: &Visit, all: &[ConsentRequest]) -> Markup {
     }
 }
 
-fn row(v: &Visit, me: &str, t: &HealthIssue) -> Markup {
+fn row(v: &PageRequest, me: &str, t: &HealthIssue) -> Markup {
     let HealthIssueKind::NotBack { part, name } = &t.kind else { return html! {} };
     let way = match (part, t.device.as_deref().filter(|device| *device != me)) {
         (_, Some(device)) => parts::by_assistant(v, device, &say!(v, "See what is missing")),
@@ -109,7 +109,7 @@ fn row(v: &Visit, me: &str, t: &HealthIssue) -> Markup {
     }
 }
 
-pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry: &FormRetry) -> Page {
+pub fn list(v: &PageRequest, c: &Computer, list: &PendingItems, warned: &[Text], retry: &FormRetry) -> Page {
     if list.wishes.as_ref().is_some_and(Vec::is_empty) && list.others.is_empty() && list.ruined.is_empty() {
         let title = say!(v, "Everything is restored");
         let second = say!(v, "Backups continue as before.");
@@ -143,7 +143,7 @@ pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry
 }
 
 /// `now` names the thing that is being loaded. `None`: the work has ended.
-pub fn working(v: &Visit, now: Option<&str>) -> Page {
+pub fn working(v: &PageRequest, now: Option<&str>) -> Page {
     let title = say!(v, "Restoring the remaining items");
     let top = match now {
         Some(now) => {

@@ -18,7 +18,7 @@ use zoneward_http::server::RunningServer;
 use zoneward_sectors::crypto::{Secret32, sha256};
 use zoneward_sectors::ids::{Digest, hex};
 
-use super::{Fields, Visit, gate, respond, stranger};
+use super::{Fields, PageRequest, gate, respond, stranger};
 use crate::access::signed_in::cookies;
 use crate::live;
 use crate::middleware::{foreign_form, is_own_form, read_body, with_headers};
@@ -79,7 +79,7 @@ pub fn sheets(html: String) -> HttpResponse {
 }
 
 /// `Some` replaces the handler's response.
-async fn check(req: &mut ServiceRequest, door: &Door, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
+async fn check(req: &mut ServiceRequest, door: &Door, v: &PageRequest) -> Result<Option<HttpResponse>, Problem> {
     if !names_no_host(req) {
         return Err(Problem::host());
     }
@@ -116,7 +116,7 @@ async fn front(
     mut req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let v = Visit::of(req.request());
+    let v = PageRequest::of(req.request());
     let _serving = ServingGuard::begin(req.request());
     let mut res = match check(&mut req, &door, &v).await {
         Ok(None) => next.call(req).await?.map_into_boxed_body(),

@@ -17,7 +17,7 @@ use crate::visit::encoded;
 use crate::widgets::addresses::of_version;
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{back, name, named};
-use crate::{MenuEntry, Page, PageResult, Visit, alarm};
+use crate::{MenuEntry, Page, PageRequest, PageResult, alarm};
 
 /// How long the button waits for the count, so that a small folder comes without a page in between.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ fn number(fields: &Fields, key: &str) -> Result<Option<u64>, Problem> {
 }
 
 #[get("/files/archive")]
-pub async fn send(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn send(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let of = exact(&fields, "of").unwrap_or_default();
     let on = exact(&fields, "on");
     let part = number(&fields, "part")?;
@@ -40,7 +40,7 @@ pub async fn send(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fiel
 }
 
 #[get("/files/parts")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let of = exact(&fields, "of").unwrap_or_default();
     let on = exact(&fields, "on");
     let size = number(&fields, "part_size")?;
@@ -62,7 +62,7 @@ fn address(page: &str, view: &PartsView, part_size: u64) -> String {
 }
 
 /// It lists the parts after the one with the number `after`.
-pub fn page(v: &Visit, view: &PartsView, after: u64) -> Page {
+pub fn page(v: &PageRequest, view: &PartsView, after: u64) -> Page {
     let folder = parted(&view.of).1;
     let count = view.parts.len();
     let first = match count {
@@ -88,7 +88,7 @@ pub fn page(v: &Visit, view: &PartsView, after: u64) -> Page {
     Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Files, folder, body) }
 }
 
-fn list(v: &Visit, view: &PartsView, after: u64) -> Markup {
+fn list(v: &PageRequest, view: &PartsView, after: u64) -> Markup {
     let later = view.parts.iter().filter(|part| part.number > after);
     // The links around the table name the folder up to eight times.
     let rows = fitting(later.map(|part| row(v, view, part)), 4000 + 8 * encoded(&view.of).len());
@@ -125,7 +125,7 @@ fn list(v: &Visit, view: &PartsView, after: u64) -> Markup {
     }
 }
 
-fn row(v: &Visit, view: &PartsView, part: &PartView) -> Markup {
+fn row(v: &PageRequest, view: &PartsView, part: &PartView) -> Markup {
     let number = part.number;
     html! {
         tr {

@@ -17,10 +17,10 @@ use crate::visit::encoded;
 use crate::widgets::addresses::of_version;
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{back, english_sentence, heading, name};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/files/preview")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let view = content_preview(
         (&api, &own.share()),
         &exact(&fields, "of").unwrap_or_default(),
@@ -49,7 +49,7 @@ pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -
 }
 
 /// `source` is the address of its picture.
-pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
+pub fn page(v: &PageRequest, g: &ContentPreview, source: &str) -> Page {
     let last = parted(&g.path).1;
     let second = say!(v, "{size}, backed up {when}.", size = bytes(g.size), when = v.when(&g.at));
     let body = html! {

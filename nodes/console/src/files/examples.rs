@@ -6,7 +6,7 @@ use zoneward_ops::i18n::Lang;
 
 use super::{FilesQuery, archive, content_preview, page, versions};
 use crate::tests::{hours_ago, visit};
-use crate::{Example, Page, Visit};
+use crate::{Example, Page, PageRequest};
 
 const AT: &str = "/home/ann/Documents";
 
@@ -25,11 +25,11 @@ fn newest(items: Vec<FileView>) -> FilesView {
     FilesView { on: Some(moment(40)), earlier: Some(moment(39)), items, ..FilesView::default() }
 }
 
-fn folder(v: &Visit, view: &FilesView) -> Page {
+fn folder(v: &PageRequest, view: &FilesView) -> Page {
     page(v, &FilesQuery { at: AT.into(), ..FilesQuery::default() }, view)
 }
 
-fn search(v: &Visit, deleted: bool, view: &FilesView) -> Page {
+fn search(v: &PageRequest, deleted: bool, view: &FilesView) -> Page {
     page(v, &FilesQuery { at: "/".into(), q: "thesis".into(), deleted, ..FilesQuery::default() }, view)
 }
 
@@ -60,7 +60,7 @@ fn version(first: u64, last: u64, size: Option<u64>) -> VersionView {
     VersionView { file, first: moment(first), last: moment(last), ..VersionView::default() }
 }
 
-fn of_thesis(v: &Visit, items: Vec<VersionView>) -> Page {
+fn of_thesis(v: &PageRequest, items: Vec<VersionView>) -> Page {
     let count = items.iter().filter(|version| version.file.is_some()).count();
     versions::page(
         v,
@@ -75,7 +75,7 @@ fn of_thesis(v: &Visit, items: Vec<VersionView>) -> Page {
     )
 }
 
-fn preview(v: &Visit, name: &str, content: PreviewedContent) -> Page {
+fn preview(v: &PageRequest, name: &str, content: PreviewedContent) -> Page {
     let (path, put_back_on) = (format!("{AT}/{name}"), Some("laptop".into()));
     let photo = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' width='1600' height='900'%3E\
         %3Cpath fill='%2379b0ff' d='M0 0h1600v900H0z'/%3E%3Cpath fill='%232a7d5b' d='M0 900l600-600 1000 600z'/%3E%3C/svg%3E";
@@ -113,7 +113,7 @@ fn in_parts(count: u64) -> PartsView {
     }
 }
 
-type Draw = fn(&Visit) -> Page;
+type Draw = fn(&PageRequest) -> Page;
 
 pub fn examples() -> Vec<Example> {
     let all: [(_, Draw); _] = [

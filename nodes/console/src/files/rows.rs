@@ -8,7 +8,7 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sources::kinds::shared::image::inside::InnerPath;
 
 use super::{FilesQuery, grid, parted, versions};
-use crate::Visit;
+use crate::PageRequest;
 use crate::visit::encoded;
 use crate::widgets::addresses;
 use crate::widgets::parts::{Icon, command, icon, name, on_devices};
@@ -25,7 +25,7 @@ pub fn fitting(rows: impl Iterator<Item = Markup>, mut taken: usize) -> Vec<Mark
     rows.enumerate().take_while(fits).map(|(_, row)| row).collect()
 }
 
-pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) -> Markup {
+pub fn list(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) -> Markup {
     let is_grid = grid::is_wanted(a, f);
     let is_shared = |on: &String| f.items.iter().all(|file| version(a, file, seq) == *on);
     let is_whole_loss = is_grid && a.only_deleted && !a.is_further;
@@ -92,7 +92,7 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
     }
 }
 
-fn nothing(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
+fn nothing(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     html! {
         @if a.q.contains(['*', '/']) {
             p.card { (say!(v, "A pattern must match the entire name. Try adding * at each end.")) }
@@ -129,7 +129,7 @@ pub fn version(a: &FilesQuery, file: &FileView, seq: u64) -> String {
     a.holding(file).shown(file.last_seen.as_ref().map_or(seq, |seen| seen.seq))
 }
 
-fn row(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> Markup {
+fn row(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> Markup {
     let inside = file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path);
     let (above, last) = parted(&file.path);
     let then = a.holding(file);
@@ -170,6 +170,6 @@ fn breakable(path: &str) -> Markup {
     html! { @for part in path.split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
 }
 
-fn download(v: &Visit, path: &str, on: &str) -> Markup {
+fn download(v: &PageRequest, path: &str, on: &str) -> Markup {
     html! { a href=(v.to(versions::download_address(path, on))) { (say!(v, "Download")) } }
 }

@@ -16,7 +16,7 @@ use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses::{self, of_version};
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{StatusColor, back, command, heading, moment_warnings, name, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 pub fn address(path: &str) -> String {
     format!("files/versions?of={}", encoded(path))
@@ -27,14 +27,14 @@ pub fn download_address(path: &str, on: impl ToString) -> String {
 }
 
 #[get("/files/versions")]
-pub async fn versions(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn versions(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let of = exact(&fields, "of").unwrap_or_default();
     let cursor = exact(&fields, "before");
     let view = queries::versions((&api, &own.share()), (of.as_str(), true), (cursor.as_deref(), PAGE), TIMEOUT).await?;
     v.show(&api, page(&v, &view)).await
 }
 
-pub fn page(v: &Visit, f: &VersionsView) -> Page {
+pub fn page(v: &PageRequest, f: &VersionsView) -> Page {
     let (above, last) = parted(&f.path);
     let first = html! {
         (name(last))
@@ -61,7 +61,7 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
     Page::new(MenuEntry::Files, last, body).busy(f.reading.is_some())
 }
 
-fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
+fn list(v: &PageRequest, f: &VersionsView, taken: usize) -> Markup {
     let rows = fitting(f.items.iter().map(|version| row(v, f, version)), taken + 2 * encoded(&f.path).len());
     let last_shown = if rows.len() < f.items.len() { f.items.get(rows.len().wrapping_sub(1)) } else { None };
     let next = last_shown.map(|version| version.cursor.clone()).or_else(|| f.next.clone());
@@ -91,7 +91,7 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
     }
 }
 
-fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
+fn row(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Markup {
     let from = v.when(&version.first.started);
     let to = v.when(&version.last.started);
     let span = if let Some(moment) = &version.moment {
@@ -131,7 +131,7 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
 }
 
 /// The link to the versions that share a row.
-fn earlier(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
+fn earlier(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Markup {
     let Some(moment) = &version.moment else { return html! {} };
     let Some(cursor) = &moment.earlier_cursor else { return html! {} };
     let count = v.many(moment.earlier as u64, "earlier version", "earlier versions");
@@ -139,7 +139,7 @@ fn earlier(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     html! { div.hush { a href=(v.to(format!("{}&before={cursor}", address(&f.path)))) { (label) } } }
 }
 
-fn kept(v: &Visit, f: &VersionsView, version: &VersionView) -> String {
+fn kept(v: &PageRequest, f: &VersionsView, version: &VersionView) -> String {
     if version.moment.is_some()
         && let Some(seconds) = f.moments_kept_s
     {
@@ -158,7 +158,7 @@ fn on(version: &VersionView) -> String {
     version.moment.as_ref().map_or_else(|| version.last.seq.to_string(), |moment| moment.at.clone())
 }
 
-fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) -> Markup {
+fn actions(v: &PageRequest, f: &VersionsView, version: &VersionView, is_file: bool) -> Markup {
     let on = on(version);
     let path = &f.path;
     let buttons = html! {

@@ -9,7 +9,7 @@ use zoneward_restore::rollback::RollbackPhase;
 
 use super::{page, running, sheet};
 use crate::tests::hours_ago;
-use crate::{Example, Page, Visit};
+use crate::{Example, Page, PageRequest};
 
 fn start(name: &str, url: &str, more: &str) -> StartView {
     let command = format!("zoneward recover --target {url}{more} --state-only");
@@ -78,7 +78,7 @@ fn recovered_in_part() -> RecoveryStatus {
     RecoveryStatus { is_part: true, ..all }
 }
 
-type Draw = fn(&Visit) -> Page;
+type Draw = fn(&PageRequest) -> Page;
 
 pub fn examples() -> Vec<Example> {
     let all: [(_, Draw); _] = [

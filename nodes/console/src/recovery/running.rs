@@ -7,12 +7,12 @@ use zoneward_restore::GroupStage;
 
 use crate::widgets::parts::{ByteProgress, Icon, StatusColor, callout, hero, name, running, state};
 use crate::widgets::work;
-use crate::{Page, Visit};
+use crate::{Page, PageRequest};
 
 /// Sources in the table, beginning a little before those that are being restored.
 const ROWS_MAX: usize = 100;
 
-pub fn page(v: &Visit, r: &RecoveryStatus) -> Page {
+pub fn page(v: &PageRequest, r: &RecoveryStatus) -> Page {
     let back = r.sources.iter().filter(|s| s.stage == Some(GroupStage::Ended { failed: 0 })).count();
     let all = v.many(r.sources.len() as u64, "source", "sources");
     let terminal = || say!(v, "See the terminal for the next step.");
@@ -49,7 +49,7 @@ pub fn page(v: &Visit, r: &RecoveryStatus) -> Page {
     Page { alone: r.ended.is_none(), ..Page::new(None, say!(v, "Recovery"), body).busy(r.ended.is_none()) }
 }
 
-pub fn card(v: &Visit, r: &RecoveryStatus) -> Markup {
+pub fn card(v: &PageRequest, r: &RecoveryStatus) -> Markup {
     let begun: Vec<_> = r.sources.iter().filter(|s| s.stage == Some(GroupStage::Begun)).map(|s| &s.name).collect();
     let label = html! {
         @if begun.is_empty() { (say!(v, "Reading the list of files")) }
@@ -59,7 +59,7 @@ pub fn card(v: &Visit, r: &RecoveryStatus) -> Markup {
     running(v, "recovering", label, &ByteProgress { done, total, bytes_per_second, seconds_left }, html! {})
 }
 
-pub fn sources(v: &Visit, r: &RecoveryStatus) -> Markup {
+pub fn sources(v: &PageRequest, r: &RecoveryStatus) -> Markup {
     let first_open = r.sources.iter().position(|s| !matches!(s.stage, Some(GroupStage::Ended { .. }))).unwrap_or(0);
     let skipped = first_open.saturating_sub(ROWS_MAX / 2).min(r.sources.len().saturating_sub(ROWS_MAX));
     let others = r.sources.len().saturating_sub(ROWS_MAX);
@@ -88,7 +88,7 @@ pub fn sources(v: &Visit, r: &RecoveryStatus) -> Markup {
     }
 }
 
-fn standing(v: &Visit, source: &RecoveringSource, is_over: bool) -> Markup {
+fn standing(v: &PageRequest, source: &RecoveringSource, is_over: bool) -> Markup {
     match source.stage {
         Some(GroupStage::Ended { failed: 0 }) if source.is_corrupted => {
             state(StatusColor::Warn, say!(v, "Partly damaged"))

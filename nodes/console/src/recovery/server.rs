@@ -29,7 +29,7 @@ use crate::access::signed_in::cookies;
 use crate::middleware::{body_len_max, foreign_form, is_own_form, read_body, with_headers};
 use crate::widgets::form::Fields;
 use crate::widgets::{assets, failures, frame};
-use crate::{Visit, live};
+use crate::{PageRequest, live};
 
 /// An open page polls within this time. The end of a recovery waits for that poll.
 const LOOK: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ impl RecoveryForm {
         )
     }
 
-    fn ask_for_code(&self, v: &Visit, mut form: LoginForm, status: StatusCode) -> HttpResponse {
+    fn ask_for_code(&self, v: &PageRequest, mut form: LoginForm, status: StatusCode) -> HttpResponse {
         self.offer_code();
         form.is_of_recovery = true;
         let entrance = LoginInfo { zone: self.course.now().zone, password: false, people: false };
@@ -108,7 +108,11 @@ impl Drop for RecoveryServer {
 }
 
 /// `Some` replaces the handler's response.
-async fn check(req: &mut ServiceRequest, desk: &RecoveryForm, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
+async fn check(
+    req: &mut ServiceRequest,
+    desk: &RecoveryForm,
+    v: &PageRequest,
+) -> Result<Option<HttpResponse>, Problem> {
     if !names_no_host(req) {
         return Err(Problem::host());
     }
@@ -127,7 +131,7 @@ async fn front(
     mut req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let v = Visit::of(req.request());
+    let v = PageRequest::of(req.request());
     let _serving = ServingGuard::begin(req.request());
     let mut res = match check(&mut req, &desk, &v).await {
         Ok(None) => next.call(req).await?.map_into_boxed_body(),
@@ -141,7 +145,7 @@ async fn front(
 }
 
 #[get("/login")]
-async fn ask(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit) -> HttpResponse {
+async fn ask(desk: Data<RecoveryForm>, req: HttpRequest, v: PageRequest) -> HttpResponse {
     if desk.is_in(&req) {
         return v.redirect("recovery");
     }
@@ -149,7 +153,7 @@ async fn ask(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit) -> HttpRespon
 }
 
 #[post("/login")]
-async fn enter(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit, fields: Fields) -> HttpResponse {
+async fn enter(desk: Data<RecoveryForm>, req: HttpRequest, v: PageRequest, fields: Fields) -> HttpResponse {
     let taken = desk.console_auth.codes().take(&fields.text("secret"), v.now_ms);
     let refusal = match taken {
         Some(Ok(())) => {
@@ -163,7 +167,7 @@ async fn enter(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit, fields: Fie
 }
 
 #[get("/recovery")]
-async fn show(desk: Data<RecoveryForm>, v: Visit) -> HttpResponse {
+async fn show(desk: Data<RecoveryForm>, v: PageRequest) -> HttpResponse {
     let now = desk.course.now();
     *desk.looked.lock() = now.ended.is_none().then(Instant::now);
     desk.end_is_seen.notify_all();
@@ -176,6 +180,6 @@ async fn listen() -> HttpResponse {
     live::events().body("retry: 2000\ndata: look\n\n")
 }
 
-async fn elsewhere(v: Visit) -> HttpResponse {
+async fn elsewhere(v: PageRequest) -> HttpResponse {
     v.redirect("recovery")
 }

@@ -7,15 +7,15 @@ use zoneward_http::api::Api;
 use zoneward_http::api::queries::recovery::{self as queries, RecoveryView};
 
 use crate::widgets::parts::{back, command, heading, name};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/recovery/sheet")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &queries::recovery(&api).await?)).await
 }
 
 /// The first command of a recovery, for each target.
-pub fn starts(v: &Visit, r: &RecoveryView) -> Markup {
+pub fn starts(v: &PageRequest, r: &RecoveryView) -> Markup {
     html! {
         @for (n, target) in r.targets.iter().enumerate() {
             div.start {
@@ -35,7 +35,7 @@ pub fn starts(v: &Visit, r: &RecoveryView) -> Markup {
     }
 }
 
-pub fn page(v: &Visit, r: &RecoveryView) -> Page {
+pub fn page(v: &PageRequest, r: &RecoveryView) -> Page {
     let title = say!(v, "If all nodes are lost");
     let about = html! {
         (say!(v, "For the zone ")) strong { (name(&r.zone)) }

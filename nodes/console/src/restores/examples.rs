@@ -5,7 +5,7 @@ use zoneward_http::api::queries::restores::{FailedPath, PutAside, RestoreView};
 
 use super::{new, page};
 use crate::tests::hours_ago;
-use crate::{Example, Page, Visit};
+use crate::{Example, Page, PageRequest};
 
 const TO: &str = "/home/ann/restored-2026-12-18";
 
@@ -45,7 +45,7 @@ fn restore(state: &'static str) -> RestoreView {
     }
 }
 
-type Draw = fn(&Visit) -> Page;
+type Draw = fn(&PageRequest) -> Page;
 
 pub fn examples() -> Vec<Example> {
     let all: [(_, Draw); _] = [

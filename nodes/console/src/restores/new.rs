@@ -20,7 +20,7 @@ use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::failures;
 use crate::widgets::form::{Field, Fields, exact};
 use crate::widgets::parts::{StatusColor, back, callout, heading, moment_warnings, name, named, told};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// The choice, which stays in the address also when the form is sent.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ struct Chosen {
 }
 
 impl Chosen {
-    fn of(v: &Visit, own: &SignedIn) -> Self {
+    fn of(v: &PageRequest, own: &SignedIn) -> Self {
         let query = Fields::parse(v.query.as_bytes());
         let prefix = exact(&query, "in").unwrap_or_default();
         let paths = query.all("path").map(|path| format!("{prefix}{}", String::from_utf8_lossy(path))).collect();
@@ -49,14 +49,14 @@ impl Chosen {
 }
 
 #[get("/restores/new")]
-pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) -> PageResult {
     let chosen = Chosen::of(&v, &own);
     let page = if chosen.paths.is_empty() { nothing(&v) } else { page(&v, &chosen.preview(&api, None).await?, None) };
     v.show(&api, page).await
 }
 
 #[post("/restores/new")]
-pub async fn start(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn start(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let chosen = Chosen::of(&v, &own);
     let to = fields.text("to");
     // The form brings the id, so a second click starts nothing.
@@ -72,7 +72,7 @@ pub async fn start(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fie
 }
 
 #[post("/restores/back")]
-pub async fn put_back(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
+pub async fn put_back(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let chosen = Chosen::of(&v, &own);
     let on = fields.text("on");
     // A second click starts nothing. Another button of the same page does.
@@ -86,7 +86,7 @@ pub async fn put_back(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: 
 
 /// The form of a page's buttons that restore files in place. `query` names the files. It is outside the live parts, so
 /// that its id stays.
-pub fn put_back_form(v: &Visit, query: &str) -> Markup {
+pub fn put_back_form(v: &PageRequest, query: &str) -> Markup {
     html! {
         form #put-back hidden method="post" action=(v.to(format!("restores/back?{query}"))) {
             input type="hidden" name="id" value=(RestoreId::random());
@@ -94,18 +94,18 @@ pub fn put_back_form(v: &Visit, query: &str) -> Markup {
     }
 }
 
-pub fn put_back_button(v: &Visit, on: impl ToString, is_small: bool) -> Markup {
+pub fn put_back_button(v: &PageRequest, on: impl ToString, is_small: bool) -> Markup {
     html! { button.small[is_small] form="put-back" name="on" value=(on.to_string()) { (say!(v, "Restore in place")) } }
 }
 
-pub fn put_back_effect(v: &Visit, device: &str) -> Markup {
+pub fn put_back_effect(v: &PageRequest, device: &str) -> Markup {
     html! {
         (say!(v, "“Restore in place” restores it to its original location on ")) (name(device))
         (say!(v, ". If a newer file is there, that file is kept too."))
     }
 }
 
-pub fn nothing(v: &Visit) -> Page {
+pub fn nothing(v: &PageRequest) -> Page {
     let first = say!(v, "Nothing is selected");
     let second = say!(v, "Go back and select the files and folders that you want to restore.");
     let query = Fields::parse(v.query.as_bytes());
@@ -115,7 +115,7 @@ pub fn nothing(v: &Visit) -> Page {
     Page::new(MenuEntry::Files, first, body)
 }
 
-pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
+pub fn page(v: &PageRequest, p: &PreviewView, problem: Option<&Problem>) -> Page {
     let files = v.many(p.files, "file", "files");
     let size = if p.reading.is_some() { String::new() } else { say!(v, "{n} in total. ", n = bytes(p.bytes)) };
     let first = match p.reading {
@@ -165,7 +165,7 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
     Page::new(MenuEntry::Files, say!(v, "Restore files"), body).busy(p.reading.is_some())
 }
 
-fn warnings(v: &Visit, p: &PreviewView) -> Markup {
+fn warnings(v: &PageRequest, p: &PreviewView) -> Markup {
     html! {
         (crate::alarm::notices(v, &p.alarms))
         @for (source, files) in &p.parts { (crate::widgets::work::only_part(v, source, *files)) }

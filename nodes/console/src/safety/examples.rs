@@ -13,11 +13,11 @@ use zoneward_restore::rollback::RollbackPhase;
 use super::{SHOWN_MAX, page};
 use crate::home::examples::{issues_of_a_bad_day, level, no_target_answers, stale};
 use crate::tests::NOW_MS;
-use crate::{Example, Page, Visit};
+use crate::{Example, Page, PageRequest};
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn draw(v: &Visit, r: (u8, RatingCause), a: (u8, RatingCause), troubles: Vec<TroubleView>) -> Page {
+fn draw(v: &PageRequest, r: (u8, RatingCause), a: (u8, RatingCause), troubles: Vec<TroubleView>) -> Page {
     let levels = LevelsView { reliability: level(r.0, r.1), availability: level(a.0, a.1) };
     page(v, &Safety { headline: Headline::Level(r.0), levels, troubles })
 }
@@ -106,7 +106,7 @@ fn others() -> Vec<HealthIssueKind> {
 }
 
 /// A third of all kinds of problems.
-fn kinds<const N: usize>(v: &Visit) -> Page {
+fn kinds<const N: usize>(v: &PageRequest) -> Page {
     let by_name: BTreeMap<_, _> =
         causes().into_iter().map(HealthIssueKind::Level).chain(others()).map(|k| (k.name(), k)).collect();
     let view = |kind: HealthIssueKind| {

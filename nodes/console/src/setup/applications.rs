@@ -11,24 +11,24 @@ use zoneward_ops::sources::applications::{Application, ApplicationKind};
 use crate::widgets::failures;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{StatusColor, back, choice, command, heading, name, state};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Ticks of one form. Each is tried before the page answers.
 const TICKS_MAX: usize = 64;
 
-pub fn choices(v: &Visit) -> Markup {
+pub fn choices(v: &PageRequest) -> Markup {
     let label = say!(v, "Find applications");
     let note = say!(v, "Databases, Docker Compose, virtual machines");
     html! { ul.choices { (choice(&v.to("sources/applications"), label, note)) } }
 }
 
 #[get("/sources/applications")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &queries::setup::applications(&api, Caller::Browser).await?, 0, &[])).await
 }
 
 #[post("/sources/applications")]
-pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     if fields.all("id").count() > TICKS_MAX {
         return Err(Problem::value("/id", t!("1 … {TICKS_MAX}")));
     }
@@ -56,7 +56,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     }
 }
 
-fn effect(v: &Visit, found: &Application) -> String {
+fn effect(v: &PageRequest, found: &Application) -> String {
     match found.kind {
         ApplicationKind::Database if found.in_other_source => {
             say!(
@@ -81,7 +81,7 @@ fn effect(v: &Visit, found: &Application) -> String {
 }
 
 /// `added` and `refused` are the result of the last form.
-pub fn page(v: &Visit, all: &[Application], added: usize, refused: &[(String, Problem)]) -> Page {
+pub fn page(v: &PageRequest, all: &[Application], added: usize, refused: &[(String, Problem)]) -> Page {
     let first = match all {
         [] => say!(v, "No other applications were found"),
         _ => say!(v, "Which applications do you want to protect?"),

@@ -18,28 +18,28 @@ use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, Icon, StatusColor, callout, command, hero, name, named};
 use crate::widgets::retry::{self, FormRetry};
 use crate::widgets::time::PointInTime;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// A node that joined within this time is the one that the visitor is adding.
 const NEW_MS: u64 = 15 * 60_000;
 
 #[get("/devices/new")]
-pub async fn new(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn new(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, new_page(&v, &queries::setup::setup(&api).await?)).await
 }
 
 #[get("/devices/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     draw(&api, &v, &id, FormRetry::default()).await
 }
 
-async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: FormRetry) -> PageResult {
+async fn draw(api: &Data<Api>, v: &PageRequest, id: &str, retry: FormRetry) -> PageResult {
     let setup = queries::setup::setup(api).await?;
     v.show(api, page(v, &setup, setup.node(id)?, &retry)).await
 }
 
 #[post("/devices/{id}")]
-pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let standing = match fields.text("standing").as_str() {
         "member" => Some(Drain::Member),
         "draining" => Some(Drain::Draining),
@@ -54,12 +54,12 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 }
 
 #[post("/devices/here/put-back")]
-pub async fn put_back(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn put_back(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     actions::restores::let_others_put_back(&api, fields.text("others") == "yes").await?;
     Ok(v.redirect(format!("devices/{}#put-back", api.node.id())))
 }
 
-fn others_put_back(v: &Visit, may: bool) -> Markup {
+fn others_put_back(v: &PageRequest, may: bool) -> Markup {
     let label = if may { say!(v, "Stop allowing") } else { say!(v, "Allow") };
     html! {
         h2 { (say!(v, "In-place restores from other nodes")) }
@@ -78,7 +78,7 @@ pub fn sources<'a>(setup: &'a Setup, n: &'a NodeView) -> impl Iterator<Item = &'
     setup.sources.iter().filter(|s| n.standing != "witness" && (s.nodes.is_empty() || s.nodes.contains(&n.id)))
 }
 
-pub fn new_page(v: &Visit, setup: &Setup) -> Page {
+pub fn new_page(v: &PageRequest, setup: &Setup) -> Page {
     let title = say!(v, "Add a node");
     let me = setup.nodes.iter().find(|n| n.this);
     let is_new =
@@ -139,7 +139,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
     Page::new(MenuEntry::Setup, title, body).busy(true)
 }
 
-pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
     let here = format!("devices/{}", n.id);
     let rows: Vec<_> = sources(setup, n).map(|s| source_row(v, setup, s)).collect();
     let body = html! {
@@ -170,7 +170,7 @@ pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
 }
 
 /// The effects of a node being offline.
-fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
+fn risks(v: &PageRequest, setup: &Setup, n: &NodeView) -> Markup {
     let is_reachable = |id: &String| setup.nodes.iter().any(|other| other.id == *id && other.up);
     let waiting: Vec<_> =
         sources(setup, n).filter(|s| !s.nodes.is_empty() && !s.nodes.iter().any(is_reachable)).collect();
@@ -199,7 +199,7 @@ fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
     )
 }
 
-fn facts(v: &Visit, n: &NodeView) -> Markup {
+fn facts(v: &PageRequest, n: &NodeView) -> Markup {
     html! {
         dl.facts {
             dt { (say!(v, "Free space")) }
@@ -216,7 +216,7 @@ fn facts(v: &Visit, n: &NodeView) -> Markup {
     }
 }
 
-fn rest(v: &Visit, here: &str, n: &NodeView) -> Markup {
+fn rest(v: &PageRequest, here: &str, n: &NodeView) -> Markup {
     let set =
         |standing: &str, label: String| parts::post(v, here, label, true, &[("seen", &n.seen), ("standing", standing)]);
     html! {
@@ -233,7 +233,7 @@ fn rest(v: &Visit, here: &str, n: &NodeView) -> Markup {
     }
 }
 
-fn leaving(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
+fn leaving(v: &PageRequest, setup: &Setup, n: &NodeView) -> Markup {
     let own = typed(&n.name);
     html! {
         div.card {

@@ -8,7 +8,7 @@ use zoneward_http::api::actions::target_checks::{TargetCheck, TargetCheckLine, T
 use zoneward_http::api::queries::databases::DatabasesView;
 use zoneward_http::api::queries::estimate::{Counting, Estimate};
 use zoneward_http::api::queries::folders::{Folders, Suggestion, Usual};
-use zoneward_http::api::queries::retention::{FreedSpace, Going, RetentionOverview, RulesChoice};
+use zoneward_http::api::queries::retention::{ExpiringCheckpoint, FreedSpace, RetentionOverview, RulesChoice};
 use zoneward_http::api::queries::setup::{Allowed, Setup};
 use zoneward_http::api::routes::schedules::ScheduleView;
 use zoneward_http::api::views::{NodeView, TargetView};
@@ -30,7 +30,7 @@ use crate::tests::views::id;
 use crate::tests::{hours_ago, views as made};
 use crate::widgets::form::Fields;
 use crate::widgets::retry::FormRetry;
-use crate::{Example, Page, Visit};
+use crate::{Example, Page, PageRequest};
 
 fn empty() -> Setup {
     let daily = ScheduleView {
@@ -144,7 +144,7 @@ fn mirrored() -> Setup {
     all
 }
 
-fn mirrors_on(v: &Visit, device: &str) -> Page {
+fn mirrors_on(v: &PageRequest, device: &str) -> Page {
     let setup = Setup { nodes: vec![NodeView { this: true, ..made::node(device) }], ..mirrored() };
     mirrors::page(v, &setup, &setup.sources[1])
 }
@@ -193,7 +193,7 @@ fn bad() -> Setup {
     all
 }
 
-fn of_source(v: &Visit, setup: Setup, allowed: Option<bool>) -> Page {
+fn of_source(v: &PageRequest, setup: Setup, allowed: Option<bool>) -> Page {
     source::page(v, &setup, &setup.sources[1], Allowed { allowed }, &FormRetry::default())
 }
 
@@ -218,7 +218,7 @@ fn folders() -> Folders {
     }
 }
 
-fn counted(v: &Visit, state: Counting, unread: u64) -> Page {
+fn counted(v: &PageRequest, state: Counting, unread: u64) -> Page {
     let estimate = Estimate {
         state,
         files: 12_400,
@@ -284,7 +284,7 @@ fn draft(url: &str, check: Option<TargetCheck>) -> DraftView {
 }
 
 /// A folder with every doubt, in a form that was sent without confirming them.
-fn doubted(v: &Visit) -> Page {
+fn doubted(v: &PageRequest) -> Page {
     use FolderWarning::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
     let named = [NotMounted, NoDisk, NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
     let doubts = named.into_iter().chain([DiskOfHome, Missing]).collect();
@@ -295,12 +295,12 @@ fn doubted(v: &Visit) -> Page {
 
 const SERVER: &str = "zoneward://nas.example.org:7450/";
 
-fn tested(v: &Visit, last: ProbeStep, state: TargetCheckOutcome) -> Page {
+fn tested(v: &PageRequest, last: ProbeStep, state: TargetCheckOutcome) -> Page {
     new_target::test_page(v, &draft(SERVER, None), &check(last, state))
 }
 
-fn tried_rules(v: &Visit) -> RetentionOverview {
-    let going = |days: u64| Going {
+fn tried_rules(v: &PageRequest) -> RetentionOverview {
+    let going = |days: u64| ExpiringCheckpoint {
         id: Default::default(),
         sources: vec!["/srv/photos".into(), "postgres://main".into()],
         started_ms: v.now_ms - days * 86_400_000,
@@ -318,7 +318,7 @@ fn tried_rules(v: &Visit) -> RetentionOverview {
     }
 }
 
-fn channels(v: &Visit) -> Vec<ChannelView> {
+fn channels(v: &PageRequest) -> Vec<ChannelView> {
     let at = Some(v.now_ms - 7_200_000);
     vec![
         ChannelView { name: "mail".into(), to: "ann@example.org".into(), arrived_ms: at, ..Default::default() },
@@ -331,7 +331,7 @@ fn channels(v: &Visit) -> Vec<ChannelView> {
     ]
 }
 
-fn of_target(v: &Visit, setup: Setup, n: usize, check: Option<TargetCheck>) -> Page {
+fn of_target(v: &PageRequest, setup: Setup, n: usize, check: Option<TargetCheck>) -> Page {
     let days: Vec<_> = (40..=100).map(|part| setup.targets[n].used_bytes / 100 * (part - part % 3 + 1)).collect();
     target::page(v, &setup, (&setup.targets[n], &days), check.as_ref(), &FormRetry::default())
 }
@@ -365,7 +365,7 @@ fn joined() -> Setup {
     all
 }
 
-fn of_device(v: &Visit, setup: Setup) -> Page {
+fn of_device(v: &PageRequest, setup: Setup) -> Page {
     device::page(v, &setup, &setup.nodes[0], &FormRetry::default())
 }
 

@@ -5,7 +5,7 @@ use zoneward_http::api::views::TargetView;
 use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_ops::text::units::bytes;
 
-use crate::Visit;
+use crate::PageRequest;
 
 const WIDTH: f64 = 600.0;
 const HEIGHT: f64 = 100.0;
@@ -15,7 +15,7 @@ const AHEAD_MAX: u64 = 365;
 const PREDICTED_MAX: u64 = 3650;
 
 /// `days` has the bytes of each day until today.
-pub fn chart(v: &Visit, t: &TargetView, days: &[u64]) -> Markup {
+pub fn chart(v: &PageRequest, t: &TargetView, days: &[u64]) -> Markup {
     let &[_, .., today] = days else { return html! {} };
     let past = days.len() as u64 - 1;
     let is_filling = !t.paused && !t.evacuating;

@@ -15,7 +15,7 @@ use crate::widgets::form::{Field, Fields, exact};
 use crate::widgets::parts::{self, back, choice, heading, name};
 use crate::widgets::retry::FormRetry;
 use crate::widgets::time::PointInTime;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Backups, databases and tables that a page offers. Others are typed.
 const BACKUPS_MAX: usize = 12;
@@ -23,7 +23,7 @@ const DATABASES_MAX: usize = 60;
 const TABLES_MAX: usize = 300;
 
 #[get("/sources/{id}/load")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let setup = queries::setup::setup(&api).await?;
     let source = setup.source(&id)?;
     let on = fields.text("on");
@@ -41,7 +41,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
     v.show(&api, page).await
 }
 
-pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &FormRetry) -> Page {
+pub fn time_page(v: &PageRequest, s: &SourceView, backups: &[(u64, u64)], retry: &FormRetry) -> Page {
     let first = say!(v, "Choose a time to restore from");
     let second = say!(v, "Choose a checkpoint from before the mistake. The next page shows its databases.");
     let hint = match s.continuous {
@@ -69,7 +69,7 @@ pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &Form
 
 /// `database` is the one that the visitor has chosen.
 pub fn data_page(
-    v: &Visit,
+    v: &PageRequest,
     setup: &Setup,
     s: &SourceView,
     (on, database): (&str, Option<String>),
@@ -114,7 +114,7 @@ pub fn data_page(
 }
 
 fn form(
-    v: &Visit,
+    v: &PageRequest,
     s: &SourceView,
     (on, database): (&str, &str),
     servers: &[(String, String)],

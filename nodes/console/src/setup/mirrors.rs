@@ -11,15 +11,15 @@ use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
 use crate::widgets::addresses;
 use crate::widgets::form::Field;
 use crate::widgets::parts::{back, english, heading, name, named};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/sources/{id}/mirrors")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     let setup = queries::setup::setup(&api).await?;
     v.show(&api, page(&v, &setup, setup.source(&id)?)).await
 }
 
-fn state(v: &Visit, folder: &MirrorView) -> String {
+fn state(v: &PageRequest, folder: &MirrorView) -> String {
     match folder.state {
         FolderState::Filling => say!(v, "Initial sync"),
         FolderState::Current => say!(v, "Up to date"),
@@ -30,7 +30,7 @@ fn state(v: &Visit, folder: &MirrorView) -> String {
     }
 }
 
-fn how(v: &Visit, moved: &MoveView) -> String {
+fn how(v: &PageRequest, moved: &MoveView) -> String {
     match moved.how.as_str() {
         "switch" => say!(v, "Switch"),
         "check" => say!(v, "Switch after failed checks"),
@@ -39,7 +39,7 @@ fn how(v: &Visit, moved: &MoveView) -> String {
     }
 }
 
-fn folders(v: &Visit, s: &SourceView) -> Markup {
+fn folders(v: &PageRequest, s: &SourceView) -> Markup {
     html! {
         @if !s.mirrors.is_empty() {
             div.card { dl.facts {
@@ -74,7 +74,7 @@ fn follows(folder: &&MirrorView) -> bool {
 }
 
 /// The mirrors on the page of their source.
-pub(super) fn summary(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
+pub(super) fn summary(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
     let to = v.to(addresses::mirrors(&s.id));
     html! {
         @if !s.mirrors.is_empty() {
@@ -86,7 +86,7 @@ pub(super) fn summary(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     }
 }
 
-pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
+pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView) -> Page {
     let me = setup.nodes.iter().find(|node| node.this);
     let own = me.and_then(|me| folder_on(s, &me.name));
     let is_live = me.is_some_and(|me| s.nodes.contains(&me.id));
@@ -148,7 +148,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
 }
 
 /// The other sources that could make the same move. The folders of one program must move together.
-fn companions(v: &Visit, setup: &Setup, s: &SourceView, to: &str) -> Markup {
+fn companions(v: &PageRequest, setup: &Setup, s: &SourceView, to: &str) -> Markup {
     let can_move = |other: &&SourceView| {
         other.id != s.id && other.nodes == s.nodes && folder_on(other, to).filter(follows).is_some()
     };

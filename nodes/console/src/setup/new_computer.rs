@@ -10,9 +10,9 @@ use zoneward_targets::Credentials;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{back, choice, command, heading};
 use crate::widgets::retry::{FormRetry, untrimmed};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
-pub fn choices(v: &Visit) -> Markup {
+pub fn choices(v: &PageRequest) -> Markup {
     html! { ul.choices {
         (choice(&v.to("sources/computer?kind=smb"), say!(v, "Windows PC"), say!(v, "Through a shared folder")))
         (choice(&v.to("sources/computer?kind=sftp"), say!(v, "Mac"), say!(v, "Through Remote Login")))
@@ -20,12 +20,12 @@ pub fn choices(v: &Visit) -> Markup {
 }
 
 #[get("/sources/computer")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     v.show(&api, page(&v, fields.text("kind") == "sftp", &FormRetry::default())).await
 }
 
 #[post("/sources/computer")]
-pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let id = SourceId::random();
     let is_mac = fields.text("kind") == "sftp";
     let (scheme, names) =
@@ -47,7 +47,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     }
 }
 
-fn steps(v: &Visit, is_mac: bool) -> Markup {
+fn steps(v: &PageRequest, is_mac: bool) -> Markup {
     html! { div.card { ol.steps {
         @if is_mac {
             li { (say!(v, "On the Mac, open System Settings > General > Sharing. Turn on Remote Login, and allow \
@@ -70,7 +70,7 @@ fn steps(v: &Visit, is_mac: bool) -> Markup {
 const MAKE_KEY: &str = r#"mkdir -p ~/.ssh; cd ~/.ssh; ssh-keygen -q -t ed25519 -N '' -f zoneward; echo "restrict,command=\"internal-sftp -R\" $(cat zoneward.pub)" >>authorized_keys; cat /etc/ssh/ssh_host_ed25519_key.pub zoneward; rm zoneward"#;
 
 /// Secrets are never shown again.
-pub fn page(v: &Visit, is_mac: bool, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, is_mac: bool, retry: &FormRetry) -> Page {
     let title = if is_mac { say!(v, "Add a Mac") } else { say!(v, "Add a Windows PC") };
     let example = if is_mac { "bo-mac.local/Users/bo" } else { r"\\ann-laptop.local\Users\Ann" };
     let hint = |example| html! { (say!(v, "For example ")) (crate::widgets::parts::name(example)) };

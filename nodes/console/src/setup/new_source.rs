@@ -20,15 +20,15 @@ use crate::visit::encoded;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{StatusColor, back, callout, english, heading, name, named};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/sources/new")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     draw(&api, &v, fields, None).await
 }
 
 #[post("/sources/new")]
-pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let id = SourceId::random();
     let added = async {
         let SourceSettingsForm { priority, copies, excludes, exclude_caches, one_file_system, continuous, .. } =
@@ -62,7 +62,7 @@ fn path(fields: &Fields) -> String {
     crate::widgets::retry::untrimmed(fields, "path").trim_start().to_owned()
 }
 
-async fn draw(api: &Data<Api>, v: &Visit, fields: Fields, problem: Option<Problem>) -> PageResult {
+async fn draw(api: &Data<Api>, v: &PageRequest, fields: Fields, problem: Option<Problem>) -> PageResult {
     let setup = queries::setup::setup(api).await?;
     let path = path(&fields);
     let retry = |problem: Option<Problem>| problem.map(|p| FormRetry::of(fields.clone(), p)).unwrap_or_default();
@@ -91,11 +91,11 @@ async fn draw(api: &Data<Api>, v: &Visit, fields: Fields, problem: Option<Proble
     v.show(api, page).await
 }
 
-fn link(v: &Visit, field: &str, path: &str) -> String {
+fn link(v: &PageRequest, field: &str, path: &str) -> String {
     v.to(format!("sources/new?{field}={}", encoded(path)))
 }
 
-pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &FormRetry) -> Page {
+pub fn choose(v: &PageRequest, setup: &Setup, folders: &Folders, retry: &FormRetry) -> Page {
     let title = say!(v, "Add a source");
     let members = setup.nodes.iter().filter(|n| n.standing != "witness");
     let devices: Vec<_> = members.map(|n| (n.id.clone(), n.name.clone())).collect();
@@ -131,7 +131,7 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &FormRetry) ->
     retry.finish(Page::new(MenuEntry::Setup, title, body))
 }
 
-fn suggestions(v: &Visit, folders: &Folders) -> Markup {
+fn suggestions(v: &PageRequest, folders: &Folders) -> Markup {
     let label = |kind| match kind {
         Usual::Home => say!(v, "Home directory"),
         Usual::Documents => say!(v, "Documents"),
@@ -148,7 +148,7 @@ fn suggestions(v: &Visit, folders: &Folders) -> Markup {
     }
 }
 
-fn browser(v: &Visit, f: &Folders) -> Markup {
+fn browser(v: &PageRequest, f: &Folders) -> Markup {
     let inner = |child: &str| format!("{}#folders", link(v, "at", &format!("{}/{child}", f.at.trim_end_matches('/'))));
     html! {
         div.card {
@@ -167,7 +167,7 @@ fn browser(v: &Visit, f: &Folders) -> Markup {
 }
 
 /// `estimate` is `None` for a folder of another node.
-pub fn confirm(v: &Visit, path: &str, device: &NodeView, estimate: Option<&Estimate>, retry: &FormRetry) -> Page {
+pub fn confirm(v: &PageRequest, path: &str, device: &NodeView, estimate: Option<&Estimate>, retry: &FormRetry) -> Page {
     let size = match estimate {
         Some(e) => html! { (size(v, e)) },
         None => named(
@@ -191,7 +191,7 @@ pub fn confirm(v: &Visit, path: &str, device: &NodeView, estimate: Option<&Estim
     retry.finish(page.busy(estimate.is_some_and(|e| e.state == Counting::Running)))
 }
 
-fn size(v: &Visit, e: &Estimate) -> String {
+fn size(v: &PageRequest, e: &Estimate) -> String {
     let files = v.many(e.files, "file", "files");
     let size = bytes(e.bytes);
     match e.state {
@@ -202,7 +202,7 @@ fn size(v: &Visit, e: &Estimate) -> String {
     }
 }
 
-fn doubts(v: &Visit, e: &Estimate) -> Markup {
+fn doubts(v: &PageRequest, e: &Estimate) -> Markup {
     let paths = v.many(e.unread, "path", "paths");
     let again = say!(
         v,

@@ -19,10 +19,10 @@ use super::{providers, up};
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{Icon, StatusColor, back, callout, english_sentence, heading, hero, name, named};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/targets/new")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let id = fields.text("draft");
     let is_form = |draft: DraftView| draft.check.is_none() || fields.has("edit");
     if !v.is_automatic && drafts::draft(&api, &id).is_ok_and(is_form) {
@@ -41,12 +41,12 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     v.show(&api, page).await
 }
 
-fn expired(v: &Visit) -> String {
+fn expired(v: &PageRequest) -> String {
     say!(v, "The form has expired. Enter the address again.")
 }
 
 #[post("/targets/new")]
-pub async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn begin(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let address = fields.text("address");
     match drafts::begin(&api, address.clone(), Some(fields.text("name")).filter(|name| !name.is_empty())).await {
         Ok(draft) => Ok(v.redirect(format!("targets/new?draft={draft}"))),
@@ -61,7 +61,7 @@ pub async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 
 /// Takes the grey pixels of `picture.js`. The script follows the redirect, or shows the error message.
 #[post("/targets/picture")]
-pub async fn picture(api: Data<Api>, v: Visit, body: Payload) -> PageResult {
+pub async fn picture(api: Data<Api>, v: PageRequest, body: Payload) -> PageResult {
     let len = PICTURE_SIDE * PICTURE_SIDE;
     let grey = body.to_bytes_limited(len).await.map_err(|_| Problem::too_large(len))?.map_err(|e| Problem::of(&e))?;
     let problem = match drafts::begin_with_picture(&api, Zeroizing::new(grey.into())).await {
@@ -76,7 +76,7 @@ pub async fn picture(api: Data<Api>, v: Visit, body: Payload) -> PageResult {
 }
 
 #[post("/targets/add")]
-pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let id = fields.text("draft");
     let Ok(draft) = drafts::draft(&api, &id) else { return Ok(v.redirect("targets/new?draft=")) };
     let name = fields.text("name");
@@ -94,7 +94,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 pub fn address_page(
-    v: &Visit,
+    v: &PageRequest,
     disks: &Result<Vec<AttachedDisk>, Text>,
     retry: &FormRetry,
     note: Option<String>,
@@ -154,7 +154,7 @@ fn address(url: &Url) -> String {
     }
 }
 
-pub fn form_page(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Page {
+pub fn form_page(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Page {
     let title = say!(v, "Add a target");
     let last = draft.check.as_ref().and_then(|check| check.lines.last()).map(|line| line.step);
     let fault = last
@@ -180,7 +180,7 @@ pub fn form_page(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Page {
 }
 
 /// The findings about a folder, and the box that confirms them.
-fn doubts(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Markup {
+fn doubts(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Markup {
     let found = html! { @for doubt in &draft.doubts { p { (english_sentence(v, doubt.text())) } } };
     let Some(consent) = draft.consent() else {
         return html! { @if !draft.doubts.is_empty() { div #doubts { (callout(StatusColor::Plain, found)) } } };
@@ -204,7 +204,7 @@ fn doubts(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Markup {
     html! { div #doubts { (callout(StatusColor::Warn, content)) } }
 }
 
-fn fingerprint(v: &Visit, draft: &DraftView) -> Markup {
+fn fingerprint(v: &PageRequest, draft: &DraftView) -> Markup {
     let groups = |print: &str| match print.contains(':') {
         true => print.to_owned(),
         false => print.as_bytes().chunks(8).map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "),
@@ -221,7 +221,7 @@ fn fingerprint(v: &Visit, draft: &DraftView) -> Markup {
     }
 }
 
-pub fn test_page(v: &Visit, draft: &DraftView, check: &TargetCheck) -> Page {
+pub fn test_page(v: &PageRequest, draft: &DraftView, check: &TargetCheck) -> Page {
     let link = |page: String, label: String| html! { a.button href=(v.to(page)) { (label) } };
     let first = |text| named(text, &[&draft.name]);
     let top = match (check.state, &check.target, check.lines.last().map(|line| line.step)) {

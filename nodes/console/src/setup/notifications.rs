@@ -16,7 +16,7 @@ use crate::widgets::addresses;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, back, callout, choice, english_sentence, heading, name, named, state};
 use crate::widgets::retry::{FormRetry, untrimmed};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Each kind, its name if all languages share that, and its fields.
 pub const KINDS: [(&str, &str, &[&str]); 11] = [
@@ -34,18 +34,18 @@ pub const KINDS: [(&str, &str, &[&str]); 11] = [
 ];
 
 #[get("/notices")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let sent = fields.has("sent").then(|| (fields.text("sent"), None));
     v.show(&api, page(&v, &notifications::all(&api).await?, sent)).await
 }
 
 #[get("/notices/new")]
-pub async fn ask(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn ask(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     v.show(&api, form_page(&v, &fields.text("kind"), &FormRetry::default()).ok_or_else(addresses::no_page)?).await
 }
 
 #[post("/notices/new")]
-pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let kind = fields.text("kind");
     match async { notifications::add(&api, way(&kind, &fields).map_err(notifications::refused)?, v.lang).await }.await {
         Ok(channel) => Ok(v.redirect(format!("notices?sent={}", encoded(channel)))),
@@ -56,13 +56,13 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 #[post("/notices/test")]
-pub async fn test(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn test(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let failure = notifications::test(&api, fields.text("name")).await?;
     v.show(&api, page(&v, &notifications::all(&api).await?, Some((fields.text("name"), failure)))).await
 }
 
 #[post("/notices/remove")]
-pub async fn remove(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn remove(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     notifications::remove(&api, fields.text("name")).await?;
     Ok(v.redirect("notices"))
 }
@@ -120,7 +120,7 @@ fn way(kind: &str, fields: &Fields) -> Result<ChannelKind, Failure> {
     }
 }
 
-fn title(v: &Visit, kind: &str, brand: &str) -> Markup {
+fn title(v: &PageRequest, kind: &str, brand: &str) -> Markup {
     match kind {
         "mail" => html! { (say!(v, "Email")) },
         "ping" => html! { (say!(v, "External monitoring service")) },
@@ -131,7 +131,7 @@ fn title(v: &Visit, kind: &str, brand: &str) -> Markup {
     }
 }
 
-fn about(v: &Visit, kind: &str) -> String {
+fn about(v: &PageRequest, kind: &str) -> String {
     match kind {
         "mail" => say!(v, "Through your email provider"),
         "ntfy" | "gotify" => say!(v, "To an app on your phone"),
@@ -142,7 +142,7 @@ fn about(v: &Visit, kind: &str) -> String {
 }
 
 /// `tested` is a channel's name, and why its test did not arrive.
-pub fn page(v: &Visit, all: &[ChannelView], tested: Option<(String, Option<Text>)>) -> Page {
+pub fn page(v: &PageRequest, all: &[ChannelView], tested: Option<(String, Option<Text>)>) -> Page {
     let first = match all {
         [] => say!(v, "No alerts are set up"),
         _ if all.iter().any(|c| c.failing_ms.is_some()) => say!(v, "Some alerts are not being delivered"),
@@ -175,7 +175,7 @@ pub fn page(v: &Visit, all: &[ChannelView], tested: Option<(String, Option<Text>
     Page::new(MenuEntry::Setup, say!(v, "Alerts"), body)
 }
 
-fn card(v: &Visit, c: &ChannelView) -> Markup {
+fn card(v: &PageRequest, c: &ChannelView) -> Markup {
     let button = |page, label: String| {
         parts::post(v, page, html! { (label) span.unseen { " " (name(&c.name)) } }, true, &[("name", &c.name)])
     };
@@ -198,7 +198,7 @@ fn card(v: &Visit, c: &ChannelView) -> Markup {
 }
 
 /// No secret comes back into a field, and an address may be one.
-pub fn form_page(v: &Visit, kind: &str, retry: &FormRetry) -> Option<Page> {
+pub fn form_page(v: &PageRequest, kind: &str, retry: &FormRetry) -> Option<Page> {
     let (_, brand, fields) = KINDS.into_iter().find(|(known, ..)| *known == kind)?;
     let example = |text: &str| html! { (say!(v, "For example ")) (name(text)) };
     let field = |field: &'static str| {

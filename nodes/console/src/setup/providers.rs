@@ -11,7 +11,7 @@ use crate::widgets::addresses;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{back, choice, heading, name};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 pub struct Provider {
     id: &'static str,
@@ -89,7 +89,7 @@ impl Provider {
         ALL.iter().find(|provider| provider.id == id).ok_or_else(addresses::no_page)
     }
 
-    fn title(&self, v: &Visit) -> Markup {
+    fn title(&self, v: &PageRequest) -> Markup {
         match self.id {
             "webdav" => html! { (say!(v, "NAS (WebDAV)")) },
             "sftp" => html! { (say!(v, "NAS or server (SSH)")) },
@@ -98,7 +98,7 @@ impl Provider {
         }
     }
 
-    fn needs(&self, v: &Visit) -> String {
+    fn needs(&self, v: &PageRequest) -> String {
         match self.address.split(':').next() {
             Some("s3") => say!(v, "Requires a private bucket and an access key for it"),
             Some("sftp") => say!(v, "Requires a user with an SSH key"),
@@ -129,7 +129,7 @@ impl Provider {
     }
 }
 
-pub fn list(v: &Visit) -> Markup {
+pub fn list(v: &PageRequest) -> Markup {
     html! {
         section {
             h2 { (say!(v, "NAS or online storage")) }
@@ -139,12 +139,12 @@ pub fn list(v: &Visit) -> Markup {
 }
 
 #[get("/providers/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     v.show(&api, page(&v, Provider::of(&id)?, &FormRetry::default())).await
 }
 
 #[post("/providers/{id}")]
-pub async fn begin(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn begin(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let provider = Provider::of(&id)?;
     match async { drafts::begin(&api, provider.address(&fields)?, Some(provider.id.into())).await }.await {
         Ok(draft) => Ok(v.redirect(format!("targets/new?draft={draft}"))),
@@ -152,7 +152,7 @@ pub async fn begin(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
     }
 }
 
-pub fn page(v: &Visit, provider: &Provider, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, provider: &Provider, retry: &FormRetry) -> Page {
     let field = |(field, example): &(&str, &str)| {
         let label = match *field {
             "server" => say!(v, "Server"),

@@ -8,9 +8,9 @@ use zoneward_ops::errors::typed;
 use crate::visit::encoded;
 use crate::widgets::addresses;
 use crate::widgets::parts::{self, command};
-use crate::{Visit, alarm};
+use crate::{PageRequest, alarm};
 
-pub fn section(v: &Visit, s: &SourceView) -> Markup {
+pub fn section(v: &PageRequest, s: &SourceView) -> Markup {
     let link = |to: String, label: String| html! { a.button.quiet href=(v.to(to)) { (label) } };
     let files = |label: String| link(format!("files?at={}", encoded(&s.name)), label);
     let drill = parts::post(v, &addresses::new_job(&s.id), say!(v, "Run a drill now"), true, &[("action", "drill")]);

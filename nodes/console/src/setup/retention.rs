@@ -16,7 +16,7 @@ use crate::visit::TIMEOUT;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, callout, command, english_sentence, heading, name, on_devices, state};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Backups that the preview names, and sources of each.
 const ROWS_MAX: usize = 50;
@@ -48,7 +48,7 @@ fn typed(fields: &Fields, old: Option<RetentionPolicy>) -> Result<RulesChoice, P
 }
 
 #[get("/rules")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let now = rules(&api, None).await?;
     let (view, retry) = match fields.has("keep").then(|| typed(&fields, now.set.rules.clone())) {
         None => (now, FormRetry::default()),
@@ -59,7 +59,7 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 #[post("/rules")]
-pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let now = rules(&api, None).await?;
     let saved = async {
         retention::set_rules(&api, ChangeBasis::Form(&fields.text("seen")), typed(&fields, now.set.rules.clone())?)
@@ -71,14 +71,14 @@ pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     }
 }
 
-pub fn summary(v: &Visit, rules: Option<&RetentionPolicy>) -> String {
+pub fn summary(v: &PageRequest, rules: Option<&RetentionPolicy>) -> String {
     match rules {
         None => say!(v, "All checkpoints are kept"),
         Some(_) => say!(v, "Only some older checkpoints are kept"),
     }
 }
 
-pub fn page(v: &Visit, r: &RetentionOverview, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, r: &RetentionOverview, retry: &FormRetry) -> Page {
     let second = say!(
         v,
         "A checkpoint is kept if any setting below keeps it. You can undelete a deleted checkpoint for {span}.",
@@ -96,7 +96,7 @@ pub fn page(v: &Visit, r: &RetentionOverview, retry: &FormRetry) -> Page {
     retry.finish(Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Setup, say!(v, "Retention policy"), body) })
 }
 
-fn form(v: &Visit, choice: &RulesChoice, retry: &FormRetry) -> Markup {
+fn form(v: &PageRequest, choice: &RulesChoice, retry: &FormRetry) -> Markup {
     let shown = choice.rules.clone().unwrap_or_else(standard);
     let labels = [
         say!(v, "Most recent"),
@@ -127,7 +127,7 @@ fn form(v: &Visit, choice: &RulesChoice, retry: &FormRetry) -> Markup {
     }
 }
 
-fn effect(v: &Visit, r: &RetentionOverview) -> Markup {
+fn effect(v: &PageRequest, r: &RetentionOverview) -> Markup {
     let backups = |n: u64| v.many(n, "checkpoint", "checkpoints");
     let numbers = counts(&r.tried.rules.clone().unwrap_or_default()).map(|n| n.to_string());
     let mut hidden = vec![("seen", r.seen.as_str()), ("keep", if r.tried.rules.is_some() { "some" } else { "all" })];
@@ -162,7 +162,7 @@ fn effect(v: &Visit, r: &RetentionOverview) -> Markup {
     }
 }
 
-fn freed(v: &Visit, r: &RetentionOverview) -> Markup {
+fn freed(v: &PageRequest, r: &RetentionOverview) -> Markup {
     let grace = v.span(r.former_s + u64::from(r.grace_s));
     let space = bytes(r.freed.map_or(0, |freed| freed.bytes));
     html! {

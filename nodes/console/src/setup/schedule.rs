@@ -15,7 +15,7 @@ use crate::visit::encoded;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, callout, heading, name, on_devices};
 use crate::widgets::retry::{FormRetry, with_stored};
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// The name of the schedule that a zone without one gets.
 const FIRST: &str = "daily";
@@ -54,12 +54,12 @@ impl Recurrence {
     }
 }
 
-fn weekly(v: &Visit, day: u8) -> String {
+fn weekly(v: &PageRequest, day: u8) -> String {
     let days = say!(v, "Sunday Monday Tuesday Wednesday Thursday Friday Saturday");
     say!(v, "Every {day}", day = days.split(' ').nth(day.into()).unwrap_or_default())
 }
 
-fn in_words(v: &Visit, s: &ScheduleView) -> Markup {
+fn in_words(v: &PageRequest, s: &ScheduleView) -> Markup {
     html! {
         @match Recurrence::of(&s.cron) {
             _ if s.paused => (say!(v, "Manual only")),
@@ -71,7 +71,7 @@ fn in_words(v: &Visit, s: &ScheduleView) -> Markup {
     }
 }
 
-fn note(v: &Visit, s: &ScheduleView) -> Markup {
+fn note(v: &PageRequest, s: &ScheduleView) -> Markup {
     html! {
         @if s.drill.is_some() { (say!(v, "Drills only, no backups")) " · " }
         @if s.sources.is_empty() { (say!(v, "All sources")) } @else { (v.many(s.sources.len() as u64, "source", "sources")) }
@@ -85,7 +85,7 @@ fn note(v: &Visit, s: &ScheduleView) -> Markup {
     }
 }
 
-pub fn list(v: &Visit, setup: &Setup) -> Markup {
+pub fn list(v: &PageRequest, setup: &Setup) -> Markup {
     let change = |schedule: &str| {
         html! {
             td { a href=(v.to(format!("schedule?name={}", encoded(schedule)))) { (say!(v, "Change")) span.unseen { " " (name(schedule)) } } }
@@ -110,7 +110,7 @@ pub fn list(v: &Visit, setup: &Setup) -> Markup {
 }
 
 #[get("/schedule")]
-pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let setup = queries::setup::setup(&api).await?;
     let is_free = |name: &String| setup.schedules.iter().all(|s| s.name != *name);
     let new = if fields.has("new") { (2..).map(|n| format!("schedule-{n}")).find(is_free) } else { None };
@@ -119,7 +119,7 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 #[post("/schedule/remove")]
-pub async fn remove(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn remove(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     actions::schedules::remove(&api, Caller::Browser, &schedule_name(&fields), ChangeBasis::Form(&fields.text("seen")))
         .await?;
     Ok(v.redirect("setup#schedules"))
@@ -132,7 +132,7 @@ fn schedule_name(fields: &Fields) -> String {
 }
 
 #[post("/schedule")]
-pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let schedule = schedule_name(&fields);
     let seen = fields.text("seen");
     let saved = async {
@@ -186,7 +186,7 @@ fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Prob
 }
 
 /// `drills`: a new schedule is meant for drills.
-pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, setup: &Setup, schedule: &str, drills: bool, retry: &FormRetry) -> Page {
     let old = setup.schedules.iter().find(|s| s.name == schedule);
     let title = say!(v, "When should backups run?");
     let (every, at) = match old.map(|s| Recurrence::of(&s.cron)) {

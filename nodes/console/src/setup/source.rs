@@ -22,21 +22,21 @@ use crate::widgets::addresses;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{self, StatusColor, callout, command, english, figure, name, named};
 use crate::widgets::retry::{self, FormRetry};
-use crate::{MenuEntry, Page, PageResult, Visit, jobs};
+use crate::{MenuEntry, Page, PageRequest, PageResult, jobs};
 
 #[get("/sources/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     draw(&api, &v, &id, FormRetry::default()).await
 }
 
-async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: FormRetry) -> PageResult {
+async fn draw(api: &Data<Api>, v: &PageRequest, id: &str, retry: FormRetry) -> PageResult {
     let setup = queries::setup::setup(api).await?;
     let allowed = queries::setup::allowed(api, id).await?;
     v.show(api, page(v, &setup, setup.source(id)?, allowed, &retry)).await
 }
 
 #[post("/sources/{id}")]
-pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let saved = async {
         let new = SourceSettingsForm::typed(&fields)?;
         let old = queries::setup::sources(&api, &api.node.cluster.view()).into_iter().find(|s| s.id == *id);
@@ -63,7 +63,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 }
 
 #[post("/sources/{id}/allow")]
-pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn allow(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     match actions::sources::allow(&api, Caller::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
         Ok(()) => Ok(v.redirect(format!("sources/{id}"))),
         Err(problem) => draw(&api, &v, &id, FormRetry::of(fields, problem)).await,
@@ -71,14 +71,14 @@ pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
 }
 
 #[post("/sources/{id}/remove")]
-pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn remove(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     match actions::sources::remove(&api, Caller::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
         Ok(_) => Ok(v.redirect("setup")),
         Err(problem) => draw(&api, &v, &id, FormRetry::of(fields, problem)).await,
     }
 }
 
-pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &FormRetry) -> Page {
     let here = format!("sources/{}", s.id);
     let now = parts::post(v, "backups", say!(v, "Back up now"), false, &[("source", &s.id)]);
     let title = s.path.rsplit('/').find(|part| !part.is_empty()).unwrap_or(&s.path);
@@ -113,12 +113,12 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
 }
 
 /// The nodes that read a source.
-pub fn devices(v: &Visit, s: &SourceView) -> Markup {
+pub fn devices(v: &PageRequest, s: &SourceView) -> Markup {
     html! { @if s.devices.is_empty() { (say!(v, "Any node")) } @else { (name(s.devices.join(", "))) } }
 }
 
 /// Asks for the consent of the node that is to read the source.
-fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
+fn consent(v: &PageRequest, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     let refused = s.refused.as_ref().is_some_and(|r| r.result_code == ZoneError::PATH_NOT_ALLOWED);
     let content = match allowed {
         Some(false) | None if s.kind != "folder" && (allowed.is_some() || refused || s.last_success.is_none()) => {
@@ -141,7 +141,7 @@ fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     callout(StatusColor::Warn, content)
 }
 
-fn refusal(v: &Visit, s: &SourceView) -> Markup {
+fn refusal(v: &PageRequest, s: &SourceView) -> Markup {
     let Some(r) = s.refused.as_ref().filter(|r| r.result_code != ZoneError::PATH_NOT_ALLOWED) else { return html! {} };
     callout(
         StatusColor::Bad,
@@ -158,7 +158,7 @@ fn refusal(v: &Visit, s: &SourceView) -> Markup {
     )
 }
 
-fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
+fn figures(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
     let Some(at) = &s.last_success else { return html! {} };
     let Some(size) = s.bytes else { return html! {} };
     let present = s.copies_present.unwrap_or(0);
@@ -179,7 +179,7 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     }
 }
 
-fn kind(v: &Visit, s: &SourceView) -> String {
+fn kind(v: &PageRequest, s: &SourceView) -> String {
     match s.workload() {
         None if s.kind == "bucket" => say!(v, "Bucket"),
         None => say!(v, "Folder"),
@@ -193,7 +193,7 @@ fn kind(v: &Visit, s: &SourceView) -> String {
     }
 }
 
-fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
+fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
     html! {
         div.card { dl.facts {
             dt { (kind(v, s)) }

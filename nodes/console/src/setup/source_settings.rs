@@ -7,7 +7,7 @@ use zoneward_model::records::Source;
 use zoneward_model::sources::workloads::Workload;
 use zoneward_ops::sources::has_parts;
 
-use crate::Visit;
+use crate::PageRequest;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::retry::{FormRetry, untrimmed, with_stored};
 
@@ -69,7 +69,7 @@ impl SourceSettingsForm {
         })
     }
 
-    pub fn fields(&self, v: &Visit, retry: &FormRetry) -> Markup {
+    pub fn fields(&self, v: &PageRequest, retry: &FormRetry) -> Markup {
         let priority = self.priority;
         let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![

@@ -13,18 +13,18 @@ use super::up;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, heading, name};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Bytes a second in 1 Mbit/s, the unit that providers use.
 const MBIT: f64 = 125_000.0;
 
 #[get("/speed")]
-pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
     v.show(&api, page(&v, &queries::setup::setup(&api).await?.limits, &FormRetry::default())).await
 }
 
 #[post("/speed")]
-pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     let saved = async {
         let (window, rates) =
             if fields.has("remove") { (fields.text("remove"), TransferRates::default()) } else { typed(&fields)? };
@@ -74,14 +74,14 @@ fn in_mbit(rate: u64) -> String {
     format!("{} Mbit/s", (rate as f64 / MBIT * 100.0).round() / 100.0)
 }
 
-pub fn summary(v: &Visit, limits: &[WorkLimit]) -> String {
+pub fn summary(v: &PageRequest, limits: &[WorkLimit]) -> String {
     match limits.iter().any(limits_speed) {
         true => say!(v, "Backup speed is limited at certain times"),
         false => say!(v, "Backups run at full speed"),
     }
 }
 
-pub fn page(v: &Visit, limits: &[WorkLimit], retry: &FormRetry) -> Page {
+pub fn page(v: &PageRequest, limits: &[WorkLimit], retry: &FormRetry) -> Page {
     let second = say!(
         v,
         "A limit keeps your internet connection usable while backups run. It applies to each computer and to all \

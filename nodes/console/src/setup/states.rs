@@ -9,7 +9,7 @@ use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Severity};
 use zoneward_ops::text::units::bytes;
 use zoneward_zone::errors::ZoneError;
 
-use crate::Visit;
+use crate::PageRequest;
 use crate::plain_language::said;
 use crate::to_do::commands;
 use crate::widgets::parts::{StatusColor, callout, hero, named, sentence};
@@ -35,7 +35,7 @@ impl SetupStatus {
     }
 
     /// A target is not shown as healthy above a test that it has failed.
-    pub fn unless_failed(self, v: &Visit, has_failed: bool) -> Self {
+    pub fn unless_failed(self, v: &PageRequest, has_failed: bool) -> Self {
         if !has_failed || self.tone != StatusColor::Good {
             return self;
         }
@@ -44,7 +44,7 @@ impl SetupStatus {
     }
 
     /// An entry is not shown as healthy or waiting while the zone has a problem with it.
-    fn or_troubled(self, v: &Visit, setup: &Setup, id: &str) -> Self {
+    fn or_troubled(self, v: &PageRequest, setup: &Setup, id: &str) -> Self {
         if self.rank() < 2 {
             return self;
         }
@@ -76,12 +76,12 @@ fn tone(issue: &HealthIssue) -> StatusColor {
 }
 
 /// Those problems as boxes, each with its commands.
-pub fn troubles(v: &Visit, setup: &Setup, id: &str) -> Markup {
+pub fn troubles(v: &PageRequest, setup: &Setup, id: &str) -> Markup {
     html! { @for issue in others(setup, id) { (explained(v, issue)) } }
 }
 
 /// A problem with its advice and its commands.
-pub fn explained(v: &Visit, issue: &HealthIssue) -> Markup {
+pub fn explained(v: &PageRequest, issue: &HealthIssue) -> Markup {
     let (text, advice) = said(issue);
     let content = html! {
         p { (sentence(v, &text, issue.subject.name())) }
@@ -91,7 +91,7 @@ pub fn explained(v: &Visit, issue: &HealthIssue) -> Markup {
     callout(tone(issue), content)
 }
 
-pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> SetupStatus {
+pub fn source(v: &PageRequest, setup: &Setup, s: &SourceView) -> SetupStatus {
     let next = match &s.next_run {
         Some(at) => say!(v, "Next backup: {at}.", at = v.when(at)),
         None => say!(v, "It has no schedule, so it is only backed up manually."),
@@ -117,7 +117,7 @@ pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> SetupStatus {
     standing.or_troubled(v, setup, &s.id)
 }
 
-fn refused(v: &Visit, s: &SourceView, code: u16, since: String) -> SetupStatus {
+fn refused(v: &PageRequest, s: &SourceView, code: u16, since: String) -> SetupStatus {
     let (short, first) = match code {
         RefusedSource::EMPTY => (say!(v, "Unexpectedly empty"), say!(v, "@ is empty")),
         RefusedSource::MOVED => (say!(v, "On a different disk"), say!(v, "@ is now on a different disk")),
@@ -136,7 +136,7 @@ fn refused(v: &Visit, s: &SourceView, code: u16, since: String) -> SetupStatus {
     SetupStatus::new(StatusColor::Bad, short, first, second)
 }
 
-pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> SetupStatus {
+pub fn target(v: &PageRequest, setup: &Setup, t: &TargetView) -> SetupStatus {
     let holds = say!(v, "It stores {n} of encrypted data.", n = bytes(t.used_bytes));
     let standing = match t.left_to_copy {
         Some(0) => SetupStatus::new(
@@ -183,7 +183,7 @@ pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> SetupStatus {
 }
 
 /// The status of a target whose space or paid time ends soon.
-fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
+fn running_out(v: &PageRequest, t: &TargetView) -> Option<SetupStatus> {
     let space = say!(v, "Free up space on it, or add another target.");
     let renew = match t.paid_until_from.as_deref() {
         Some("target") => say!(v, "Its token expires then. Ask for a new one and enter it below."),
@@ -207,7 +207,7 @@ fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
     })
 }
 
-pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> SetupStatus {
+pub fn device(v: &PageRequest, setup: &Setup, n: &NodeView) -> SetupStatus {
     let resting = |short, first| {
         let second = say!(v, "It finishes its running jobs and accepts no new ones.");
         SetupStatus::new(StatusColor::Plain, short, first, second)
@@ -238,7 +238,7 @@ pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> SetupStatus {
     standing.or_troubled(v, setup, &n.id)
 }
 
-fn away(v: &Visit, n: &NodeView) -> SetupStatus {
+fn away(v: &PageRequest, n: &NodeView) -> SetupStatus {
     let (short, since) = match &n.silent_since {
         Some(at) => (say!(v, "Last seen {ago}", ago = v.ago(at)), say!(v, "Last seen: {at}.", at = v.when(at))),
         None => (say!(v, "Unreachable"), say!(v, "It has not been seen since this node started.")),

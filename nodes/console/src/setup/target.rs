@@ -17,21 +17,21 @@ use super::{growth, target_form, up};
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, back, callout, english, figure, heading, name, named};
 use crate::widgets::retry::FormRetry;
-use crate::{MenuEntry, Page, PageResult, Visit};
+use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/targets/{id}")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     draw(&api, &v, &id, FormRetry::default()).await
 }
 
-pub async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: FormRetry) -> PageResult {
+pub async fn draw(api: &Data<Api>, v: &PageRequest, id: &str, retry: FormRetry) -> PageResult {
     let setup = queries::setup::setup(api).await?;
     let days = queries::growth::by_day(api, id, v.now_ms);
     v.show(api, page(v, &setup, (setup.target(id)?, &days), target_checks::last_of(api, id).as_ref(), &retry)).await
 }
 
 #[post("/targets/{id}/test")]
-pub async fn test(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn test(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     match target_checks::of_known(&api, &id) {
         Ok(_) => Ok(v.redirect(format!("targets/{id}#test"))),
         Err(problem) => draw(&api, &v, &id, FormRetry::of(Fields::default(), problem)).await,
@@ -40,7 +40,7 @@ pub async fn test(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
 
 /// Pauses or evacuates a target, or ends that.
 #[post("/targets/{id}/switch")]
-pub async fn switch(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn switch(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let flag = |field| fields.text(field).parse().ok();
     let patch = TargetPatch { paused: flag("paused"), evacuating: flag("evacuating"), ..TargetPatch::default() };
     match actions::targets::change(&api, &id, ChangeBasis::Form(&fields.text("seen")), patch).await {
@@ -50,12 +50,12 @@ pub async fn switch(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
 }
 
 #[get("/targets/{id}/remove")]
-pub async fn ask_remove(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
+pub async fn ask_remove(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     v.show(&api, removal_page(&v, queries::setup::setup(&api).await?.target(&id)?, &FormRetry::default())).await
 }
 
 #[post("/targets/{id}/remove")]
-pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn remove(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let setup = queries::setup::setup(&api).await?;
     let t = setup.target(&id)?;
     let removed = match fields.text("confirm") == t.name {
@@ -71,7 +71,7 @@ pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
     }
 }
 
-pub fn place(v: &Visit, t: &TargetView) -> String {
+pub fn place(v: &PageRequest, t: &TargetView) -> String {
     match t.place.as_str() {
         "device" => say!(v, "On one of your nodes"),
         "site" => say!(v, "On-site"),
@@ -81,7 +81,7 @@ pub fn place(v: &Visit, t: &TargetView) -> String {
 }
 
 pub fn page(
-    v: &Visit,
+    v: &PageRequest,
     setup: &Setup,
     (t, days): (&TargetView, &[u64]),
     check: Option<&TargetCheck>,
@@ -106,7 +106,7 @@ pub fn page(
     retry.finish(Page::new(MenuEntry::Setup, &t.name, body).busy(testing || t.left_to_copy.is_some_and(|n| n > 0)))
 }
 
-fn action(v: &Visit, t: &TargetView, testing: bool) -> Markup {
+fn action(v: &PageRequest, t: &TargetView, testing: bool) -> Markup {
     html! {
         @if t.left_to_copy == Some(0) { a.button href=(v.to(format!("targets/{}/remove", t.id))) { (say!(v, "Remove the target")) } }
         @else if testing { button disabled { (say!(v, "Testing…")) } }
@@ -114,7 +114,7 @@ fn action(v: &Visit, t: &TargetView, testing: bool) -> Markup {
     }
 }
 
-fn away(v: &Visit, t: &TargetView) -> Markup {
+fn away(v: &PageRequest, t: &TargetView) -> Markup {
     html! {
         @if !t.away.is_empty() && !t.swapped_out {
             (callout(StatusColor::Bad, html! { @for away in &t.away { p { strong { (name(&away.device)) } (say!(v, ": ")) (english(v, &away.why)) } } }))
@@ -122,7 +122,7 @@ fn away(v: &Visit, t: &TargetView) -> Markup {
     }
 }
 
-fn on_trust(v: &Visit, t: &TargetView) -> Markup {
+fn on_trust(v: &PageRequest, t: &TargetView) -> Markup {
     let text = say!(
         v,
         "You set this target to “Off-site”, but it was detected on-site. If it stays here, change its location below."
@@ -131,7 +131,7 @@ fn on_trust(v: &Visit, t: &TargetView) -> Markup {
     html! { @if t.is_found_near() && is_said { (callout(StatusColor::Warn, html! { p { (text) } })) } }
 }
 
-fn figures(v: &Visit, t: &TargetView) -> Markup {
+fn figures(v: &PageRequest, t: &TargetView) -> Markup {
     let unknown = || say!(v, "Unknown");
     let growth = t.growth_bytes_per_day.filter(|n| *n > 0).map(|n| say!(v, "Grows by {n} a day", n = bytes(n)));
     let full = t.free_bytes.and(t.full_in_days).map(|n| say!(v, "Full in about {n}", n = v.many(n, "day", "days")));
@@ -152,7 +152,7 @@ fn figures(v: &Visit, t: &TargetView) -> Markup {
     }
 }
 
-fn facts(v: &Visit, t: &TargetView) -> Markup {
+fn facts(v: &PageRequest, t: &TargetView) -> Markup {
     html! {
         div.card { dl.facts {
             dt { (say!(v, "Address")) } dd { (name(&t.url)) }
@@ -193,11 +193,11 @@ fn facts(v: &Visit, t: &TargetView) -> Markup {
     }
 }
 
-fn set(v: &Visit, t: &TargetView, field: &str, on: bool, label: String) -> Markup {
+fn set(v: &PageRequest, t: &TargetView, field: &str, on: bool, label: String) -> Markup {
     parts::post(v, &format!("targets/{}/switch", t.id), label, true, &[("seen", &t.seen), (field, &on.to_string())])
 }
 
-fn pause(v: &Visit, t: &TargetView) -> Markup {
+fn pause(v: &PageRequest, t: &TargetView) -> Markup {
     let label = if t.paused { say!(v, "Resume") } else { say!(v, "Pause") };
     html! {
         div.card.last {
@@ -207,7 +207,7 @@ fn pause(v: &Visit, t: &TargetView) -> Markup {
     }
 }
 
-fn leaving(v: &Visit, setup: &Setup, t: &TargetView) -> Markup {
+fn leaving(v: &PageRequest, setup: &Setup, t: &TargetView) -> Markup {
     let has_other = setup.targets.iter().any(|other| other.id != t.id && !other.paused && !other.evacuating);
     html! {
         div.card.last {
@@ -225,7 +225,7 @@ fn leaving(v: &Visit, setup: &Setup, t: &TargetView) -> Markup {
     }
 }
 
-pub fn removal_page(v: &Visit, t: &TargetView, retry: &FormRetry) -> Page {
+pub fn removal_page(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Page {
     let effect = say!(
         v,
         "The zone stops tracking the {n} on this target. This cannot be undone. The encrypted files remain there \

@@ -15,16 +15,16 @@ use zoneward_targets::{Credentials, Url};
 use super::target::draw;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::retry::{self, FormRetry, untrimmed};
-use crate::{PageResult, Visit};
+use crate::{PageRequest, PageResult};
 
 /// The checkbox that confirms an off-site location.
 pub const KEPT_AWAY: &str = "kept_away";
 
 #[post("/targets/{id}")]
-pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn save(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let saved = async {
         let setup = queries::setup::setup(&api).await?;
-        let (old, is_near) = setup.target(&id).map(|t| (Shown::of(t), t.is_found_near()))?;
+        let (old, is_near) = setup.target(&id).map(|t| (TargetFormValues::of(t), t.is_found_near()))?;
         if is_near && old.place != "elsewhere" && fields.text("place") == "elsewhere" && !fields.has(KEPT_AWAY) {
             return Err(actions::targets::found_here());
         }
@@ -37,7 +37,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 }
 
 #[post("/targets/{id}/credentials")]
-pub async fn credentials(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+pub async fn credentials(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
     let saved = async {
         let url = queries::setup::setup(&api).await?.target(&id)?.url.parse().ok();
         let patch = TargetPatch { credentials: url.map(|url| typed_secrets(&fields, &url)), ..TargetPatch::default() };
@@ -51,7 +51,7 @@ pub async fn credentials(api: Data<Api>, v: Visit, id: Path<String>, fields: Fie
 }
 
 /// A target's settings as its form shows them.
-struct Shown {
+struct TargetFormValues {
     name: String,
     place: &'static str,
     /// Amount, currency and unit.
@@ -62,7 +62,7 @@ struct Shown {
     swap_every: String,
 }
 
-impl Shown {
+impl TargetFormValues {
     fn of(t: &TargetView) -> Self {
         let price = t.price.clone().map(|p| [p.amount, p.currency, p.per]);
         let said = if t.paid_until_from.as_deref() == Some("person") { t.paid_until.as_deref() } else { None };
@@ -118,9 +118,9 @@ fn whole(bytes: u64) -> String {
     format!("{} {}", bytes >> (10 * units), ["B", "KiB", "MiB", "GiB", "TiB"][units as usize])
 }
 
-pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
-    let Shown { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
-        Shown::of(t);
+pub fn settings(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup {
+    let TargetFormValues { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
+        TargetFormValues::of(t);
     let pers = [("month".into(), say!(v, "month")), ("TiB/month".into(), say!(v, "TiB per month"))];
     html! {
         form.card method="post" action=(v.to(format!("targets/{}", t.id))) {
@@ -161,7 +161,7 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
 }
 
 /// The form for new credentials of a target that has some.
-pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
+pub fn new_secrets(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup {
     let Some(url) = t.url.parse().ok().filter(Url::needs_credentials) else { return html! {} };
     let fault = retry.fault(
         v,
@@ -185,7 +185,7 @@ pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
     }
 }
 
-pub fn name_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
+pub fn name_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Markup {
     let advice = say!(v, "Choose a name that no other target has. Use only letters, digits, - _ and . in it.");
     Field::new("name", say!(v, "Name"))
         .fault(retry.plain_fault("name", advice))
@@ -202,7 +202,7 @@ pub fn domain(place: &str, name: &str) -> String {
     if matches!(place, "site" | "elsewhere") { format!("{place}/{name}") } else { String::new() }
 }
 
-pub fn place_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
+pub fn place_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Markup {
     let places = [
         (String::new(), say!(v, "Detect automatically")),
         ("site".into(), say!(v, "On-site")),
@@ -260,7 +260,7 @@ pub fn typed_secrets(fields: &Fields, url: &Url) -> Credentials {
 }
 
 /// The fields for credentials. They are always empty: `kept` names those that need not be typed again.
-pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(ProbeStep, Markup)>) -> Markup {
+pub fn secret_fields(v: &PageRequest, url: &Url, kept: &[String], fault: Option<(ProbeStep, Markup)>) -> Markup {
     let field = |name: &'static str| {
         let (label, hint, step) = about(v, name);
         let hint = match kept.iter().any(|known| known == name) {
@@ -283,7 +283,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
 }
 
 /// The label and hint of a credential, and the step of the test that fails if it is wrong.
-fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
+fn about(v: &PageRequest, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
     let secret = || Some(html! { (say!(v, "What you enter is stored encrypted and is never shown again.")) });
     let printed = |command: &str| Some(html! { (say!(v, "As printed by ")) code translate="no" { (command) } });
     match name {

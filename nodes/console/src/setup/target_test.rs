@@ -6,10 +6,10 @@ use zoneward_http::api::actions::target_checks::{TargetCheck, TargetCheckLine, T
 use zoneward_ops::targets::probe::ProbeStep;
 use zoneward_ops::text::units::bytes;
 
-use crate::Visit;
+use crate::PageRequest;
 use crate::widgets::parts::{StatusColor, english_sentence, name, state};
 
-pub fn lines(v: &Visit, check: &TargetCheck) -> Markup {
+pub fn lines(v: &PageRequest, check: &TargetCheck) -> Markup {
     html! {
         ol.card.lines {
             @for line in &check.lines { li data-step=(format!("{:?}", line.step).to_lowercase()) {
@@ -39,7 +39,7 @@ fn tone(line: &TargetCheckLine) -> StatusColor {
     if is_untried { StatusColor::Plain } else { StatusColor::Good }
 }
 
-fn trying(v: &Visit, step: ProbeStep) -> String {
+fn trying(v: &PageRequest, step: ProbeStep) -> String {
     match step {
         ProbeStep::Reach | ProbeStep::Fingerprint | ProbeStep::Login => say!(v, "Connecting"),
         ProbeStep::Content | ProbeStep::List => say!(v, "Checking the contents"),
@@ -50,7 +50,7 @@ fn trying(v: &Visit, step: ProbeStep) -> String {
     }
 }
 
-fn passed(v: &Visit, line: &TargetCheckLine) -> String {
+fn passed(v: &PageRequest, line: &TargetCheckLine) -> String {
     let speed = line.bytes_per_second.map(bytes);
     match line.step {
         ProbeStep::Reach => say!(v, "The target is reachable"),
@@ -89,7 +89,7 @@ fn passed(v: &Visit, line: &TargetCheckLine) -> String {
     }
 }
 
-pub fn failed(v: &Visit, step: ProbeStep) -> String {
+pub fn failed(v: &PageRequest, step: ProbeStep) -> String {
     match step {
         ProbeStep::Reach => say!(v, "The target is unreachable"),
         ProbeStep::Fingerprint => say!(v, "The fingerprint does not match the expected one"),

@@ -4,13 +4,13 @@ use maud::{Markup, html};
 use zoneward_http::api::queries::activity::DayView;
 use zoneward_ops::health::activity_log::Outcome;
 
-use crate::Visit;
+use crate::PageRequest;
 
 const STEP: usize = 20;
 const HEIGHT: usize = 40;
 
 /// The class of a day's bar, its height, and its result in words.
-fn bar(v: &Visit, day: &DayView) -> (&'static str, usize, String) {
+fn bar(v: &PageRequest, day: &DayView) -> (&'static str, usize, String) {
     match day.outcome {
         Some(Outcome::Done) => ("done", 24, say!(v, "backed up")),
         Some(Outcome::Partial) => ("partial", 32, say!(v, "some data was skipped")),
@@ -21,7 +21,7 @@ fn bar(v: &Visit, day: &DayView) -> (&'static str, usize, String) {
 }
 
 /// The content of `section.days`.
-pub fn strip(v: &Visit, days: &[DayView], with_link: bool) -> Markup {
+pub fn strip(v: &PageRequest, days: &[DayView], with_link: bool) -> Markup {
     let date = |day: &DayView| day.date.parse().map(|date| v.date(date)).unwrap_or_default();
     let count = |class| days.iter().filter(|day| bar(v, day).0 == class).count();
     let n = days.len();

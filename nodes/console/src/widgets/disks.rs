@@ -5,11 +5,15 @@ use zoneward_base::message::Text;
 use zoneward_ops::targets::disks::{AttachedDisk, MountState};
 use zoneward_ops::text::units::bytes;
 
-use crate::Visit;
+use crate::PageRequest;
 use crate::widgets::parts::{StatusColor, english, name, state};
 
 /// A live section. `pick` draws the control of a disk that is mounted.
-pub fn list(v: &Visit, disks: &Result<Vec<AttachedDisk>, Text>, pick: impl Fn(&AttachedDisk) -> Markup) -> Markup {
+pub fn list(
+    v: &PageRequest,
+    disks: &Result<Vec<AttachedDisk>, Text>,
+    pick: impl Fn(&AttachedDisk) -> Markup,
+) -> Markup {
     html! {
         section #disks data-live {
             h2 { (say!(v, "Disks on this computer")) }
@@ -25,7 +29,7 @@ pub fn list(v: &Visit, disks: &Result<Vec<AttachedDisk>, Text>, pick: impl Fn(&A
     }
 }
 
-fn about(v: &Visit, disk: &AttachedDisk) -> Markup {
+fn about(v: &PageRequest, disk: &AttachedDisk) -> Markup {
     let size = bytes(disk.size_bytes);
     html! {
         @match disk.state {

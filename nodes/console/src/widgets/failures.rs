@@ -7,10 +7,10 @@ use zoneward_ops::errors::table;
 use zoneward_ops::i18n::capital;
 
 use crate::widgets::parts::{StatusColor, callout, english_sentence, told};
-use crate::{MenuEntry, Page, Visit};
+use crate::{MenuEntry, Page, PageRequest};
 
 /// The failure in one line.
-fn title(v: &Visit, problem: &Problem) -> String {
+fn title(v: &PageRequest, problem: &Problem) -> String {
     let failure = &problem.failure;
     // These are worded for the callers of REST. A conflict may have a title of its own under the same number.
     match &failure.what {
@@ -21,7 +21,7 @@ fn title(v: &Visit, problem: &Problem) -> String {
     }
 }
 
-fn details(v: &Visit, problem: &Problem) -> Markup {
+fn details(v: &PageRequest, problem: &Problem) -> Markup {
     let failure = &problem.failure;
     // That advice is about ETags, which no browser sends.
     let help = if problem.status == StatusCode::PRECONDITION_FAILED { None } else { failure.help.as_ref() };
@@ -33,12 +33,12 @@ fn details(v: &Visit, problem: &Problem) -> Markup {
 }
 
 /// The failure of a form, above its fields.
-pub fn notice(v: &Visit, problem: &Problem) -> Markup {
+pub fn notice(v: &PageRequest, problem: &Problem) -> Markup {
     let title = told(v, &title(v, problem));
     html! { div role="alert" { (callout(StatusColor::Bad, html! { p { strong { (title) } } (details(v, problem)) })) } }
 }
 
-pub fn page(v: &Visit, problem: &Problem) -> Page {
+pub fn page(v: &PageRequest, problem: &Problem) -> Page {
     let title = title(v, problem);
     let body = html! {
         div.heading { h1 { (told(v, &title)) } (details(v, problem)) }

@@ -11,7 +11,7 @@ use zoneward_ops::i18n::Lang;
 use crate::access::rights;
 use crate::widgets::assets;
 use crate::widgets::parts::{Icon, StatusColor, icon};
-use crate::{PageResult, Visit};
+use crate::{PageRequest, PageResult};
 
 /// Seconds after which a browser without script loads a busy page again.
 const RELOAD_S: u32 = 30;
@@ -30,7 +30,7 @@ pub enum MenuEntry {
 impl MenuEntry {
     const ALL: [Self; 6] = [Self::Home, Self::Files, Self::Activity, Self::Setup, Self::Recovery, Self::Account];
 
-    fn link(self, v: &Visit) -> (&'static str, String) {
+    fn link(self, v: &PageRequest) -> (&'static str, String) {
         match self {
             Self::Home => ("", say!(v, "Overview")),
             Self::Files => ("files", say!(v, "Files")),
@@ -82,7 +82,7 @@ impl Page {
     }
 }
 
-impl Visit {
+impl PageRequest {
     pub async fn show(&self, api: &Data<Api>, page: Page) -> PageResult {
         let top = queries::top::top(api).await?;
         Ok(show(api, self, &top, page))
@@ -90,18 +90,18 @@ impl Visit {
 }
 
 /// Answers a visitor who is signed in.
-pub fn show(api: &Api, v: &Visit, top: &TopBar, page: Page) -> HttpResponse {
+pub fn show(api: &Api, v: &PageRequest, top: &TopBar, page: Page) -> HttpResponse {
     api.marks.visit();
     zoneward_http::api::file_jobs::prepare(api);
     respond(v, Some(top), page)
 }
 
 /// `top` is `None` where the zone must not or cannot be shown.
-pub fn respond(v: &Visit, top: Option<&TopBar>, page: Page) -> HttpResponse {
+pub fn respond(v: &PageRequest, top: Option<&TopBar>, page: Page) -> HttpResponse {
     HttpResponse::build(page.status).content_type("text/html; charset=utf-8").body(draw(v, top, &page).into_string())
 }
 
-pub fn draw(v: &Visit, top: Option<&TopBar>, page: &Page) -> Markup {
+pub fn draw(v: &PageRequest, top: Option<&TopBar>, page: &Page) -> Markup {
     let listens = top.is_some() || page.alone;
     let live = listens && page.status == StatusCode::OK && !v.posted && !page.still;
     let zone = top.map(|top| format!(" · {}", top.name)).unwrap_or_default();
@@ -135,7 +135,7 @@ pub fn draw(v: &Visit, top: Option<&TopBar>, page: &Page) -> Markup {
     }
 }
 
-fn name(v: &Visit, top: Option<&TopBar>) -> Markup {
+fn name(v: &PageRequest, top: Option<&TopBar>) -> Markup {
     let level = top.map(|top| top.level);
     html! {
         a #zone .zone.(level.map_or(StatusColor::Plain, StatusColor::of_level).class()) data-live href=(v.to("")) {
@@ -146,7 +146,7 @@ fn name(v: &Visit, top: Option<&TopBar>) -> Markup {
     }
 }
 
-fn menu(v: &Visit, current: Option<MenuEntry>) -> Markup {
+fn menu(v: &PageRequest, current: Option<MenuEntry>) -> Markup {
     html! {
         nav aria-label=(say!(v, "Pages")) { ul {
             @for entry in MenuEntry::ALL {
@@ -159,7 +159,7 @@ fn menu(v: &Visit, current: Option<MenuEntry>) -> Markup {
     }
 }
 
-fn languages(v: &Visit) -> Markup {
+fn languages(v: &PageRequest) -> Markup {
     let query = if v.query.is_empty() { String::new() } else { format!("{}&", v.query) };
     html! {
         @for lang in Lang::ALL.iter().filter(|lang| **lang != v.lang) {
@@ -170,7 +170,7 @@ fn languages(v: &Visit) -> Markup {
 }
 
 /// One line under the menu, for work that the page itself does not show.
-fn notes(v: &Visit, top: &TopBar, entry: Option<MenuEntry>) -> Markup {
+fn notes(v: &PageRequest, top: &TopBar, entry: Option<MenuEntry>) -> Markup {
     let shown = v.is_owner()
         && top.restoring > 0
         && !matches!(entry, Some(MenuEntry::Home | MenuEntry::Activity))

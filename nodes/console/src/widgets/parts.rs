@@ -8,7 +8,7 @@ use zoneward_ops::i18n::capital;
 use zoneward_ops::moments::TakenView;
 use zoneward_ops::text::units::bytes;
 
-use crate::Visit;
+use crate::PageRequest;
 
 /// The colour of a state. A shape and words always go with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,27 +109,27 @@ pub fn name(text: impl Render) -> Markup {
 }
 
 /// The computers of a row, after its name: ` on nas, laptop`. Nothing if there are none.
-pub fn on_devices(v: &Visit, devices: &[String]) -> Markup {
+pub fn on_devices(v: &PageRequest, devices: &[String]) -> Markup {
     html! { @if !devices.is_empty() { (named(say!(v, " on @"), &[&devices.join(&say!(v, ", "))])) } }
 }
 
 /// The space between two sentences. Some languages have none.
-pub fn gap(v: &Visit) -> String {
+pub fn gap(v: &PageRequest) -> String {
     say!(v, "{sentence} {next_sentence}", sentence = "", next_sentence = "")
 }
 
 /// A message of the program in the visitor's language. Words that have no translation are marked as English.
-pub fn english(v: &Visit, text: impl Into<Text>) -> Markup {
+pub fn english(v: &PageRequest, text: impl Into<Text>) -> Markup {
     told(v, &v.shown(text))
 }
 
 /// The same as a sentence of its own.
-pub fn english_sentence(v: &Visit, text: impl Into<Text>) -> Markup {
+pub fn english_sentence(v: &PageRequest, text: impl Into<Text>) -> Markup {
     sentence(v, text, "")
 }
 
 /// A message as a sentence. One that begins with the name `subject` or with a command keeps its small letter.
-pub fn sentence(v: &Visit, text: impl Into<Text>, subject: &str) -> Markup {
+pub fn sentence(v: &PageRequest, text: impl Into<Text>, subject: &str) -> Markup {
     let text = v.shown(text);
     let is_typed = ["zoneward ", "sudo ", "--"].iter().any(|start| text.starts_with(start));
     let text = if is_typed
@@ -147,7 +147,7 @@ pub fn sentence(v: &Visit, text: impl Into<Text>, subject: &str) -> Markup {
 
 /// A finished text that holds names and paths. In a language with another script, the words of the system or of a
 /// server are marked as English.
-pub fn told(v: &Visit, text: &str) -> Markup {
+pub fn told(v: &PageRequest, text: &str) -> Markup {
     let is_latin = |c: char| c < '\u{2e80}';
     let has_other_script = !v.lang.name().starts_with(is_latin);
     let mut pieces: Vec<String> = Vec::new();
@@ -193,7 +193,7 @@ pub fn hero(tone: StatusColor, shape: Icon, first: impl Render, second: impl Ren
 }
 
 /// The hero of Home and Safety.
-pub fn verdict(v: &Visit, headline: Headline, second: impl Render, action: Markup) -> Markup {
+pub fn verdict(v: &PageRequest, headline: Headline, second: impl Render, action: Markup) -> Markup {
     let (tone, shape) = match headline {
         Headline::Empty => (StatusColor::Plain, Icon::Shield),
         Headline::NoSources | Headline::Attention => (StatusColor::Warn, Icon::Triangle),
@@ -204,7 +204,7 @@ pub fn verdict(v: &Visit, headline: Headline, second: impl Render, action: Marku
 }
 
 /// The link up from a page below a menu entry. It comes before the heading.
-pub fn back(v: &Visit, page: &str, label: impl Render) -> Markup {
+pub fn back(v: &PageRequest, page: &str, label: impl Render) -> Markup {
     html! { p.back { a href=(v.to(page)) { (label) } } }
 }
 
@@ -223,7 +223,7 @@ pub fn figure(label: impl Render, value: impl Render, note: impl Render) -> Mark
 }
 
 /// A command to type, with a button that copies it.
-pub fn command(v: &Visit, text: impl Into<Text>) -> Markup {
+pub fn command(v: &PageRequest, text: impl Into<Text>) -> Markup {
     let text = v.shown(text);
     // A line must not end at a hyphen: on paper, nobody could tell whether a space follows.
     let words = html! {
@@ -238,7 +238,7 @@ pub fn command(v: &Visit, text: impl Into<Text>) -> Markup {
 }
 
 /// A button that posts to a page. `fields` are hidden.
-pub fn post(v: &Visit, page: &str, label: impl Render, quiet: bool, fields: &[(&str, &str)]) -> Markup {
+pub fn post(v: &PageRequest, page: &str, label: impl Render, quiet: bool, fields: &[(&str, &str)]) -> Markup {
     html! {
         form method="post" action=(v.to(page)) {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
@@ -256,7 +256,7 @@ pub struct ByteProgress {
 }
 
 /// A card with a bar: the work, its time left, its figures, and a link or a button. `id` is unique on the page.
-pub fn running(v: &Visit, id: &str, label: Markup, p: &ByteProgress, action: Markup) -> Markup {
+pub fn running(v: &PageRequest, id: &str, label: Markup, p: &ByteProgress, action: Markup) -> Markup {
     // 100 % is for work that has ended.
     let percent = p.total.and_then(|total| (u128::from(p.done) * 100).checked_div(total.into())).map(|n| n.min(99));
     let done = bytes(p.done);
@@ -289,13 +289,13 @@ pub fn named(text: String, names: &[&str]) -> Markup {
 }
 
 /// The link to a task that needs the owner's passphrase or the kit. `task` is its name in the assistant.
-pub fn by_assistant(v: &Visit, device: &str, task: &str) -> Markup {
+pub fn by_assistant(v: &PageRequest, device: &str, task: &str) -> Markup {
     let text = say!(v, "On @, open “Zoneward Assistant” from the applications menu and choose “{task}”.");
     html! { p { (named(text, &[device])) } }
 }
 
 /// Warns of files whose last change a recovery point lacks, and of unreadable recovery points.
-pub fn moment_warnings(v: &Visit, taken: &[TakenView], doubts: &[Text]) -> Markup {
+pub fn moment_warnings(v: &PageRequest, taken: &[TakenView], doubts: &[Text]) -> Markup {
     let late: u64 = taken.iter().map(|taken| taken.late_count).sum();
     let content = html! {
         @if late > 0 {

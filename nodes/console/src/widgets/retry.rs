@@ -9,7 +9,7 @@ use zoneward_ops::i18n::capital;
 use crate::widgets::failures;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{StatusColor, callout, english};
-use crate::{Page, Visit};
+use crate::{Page, PageRequest};
 
 /// The last try of a form on the page, if there was one.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl FormRetry {
     }
 
     /// The error of a field: `advice` in the visitor's language, then the program's own message.
-    pub fn fault(&self, v: &Visit, field: &str, advice: String) -> Option<Markup> {
+    pub fn fault(&self, v: &PageRequest, field: &str, advice: String) -> Option<Markup> {
         self.detail(field).map(|detail| html! { (advice) " " span.hush { (english(v, detail)) } })
     }
 
@@ -56,7 +56,7 @@ impl FormRetry {
     }
 
     /// The failure above the forms, unless one of these fields shows it.
-    pub fn notice(&self, v: &Visit, fields: &[&str]) -> Markup {
+    pub fn notice(&self, v: &PageRequest, fields: &[&str]) -> Markup {
         let stale = say!(
             v,
             "Someone changed these settings in the meantime, so your changes were not saved. The \
@@ -101,7 +101,7 @@ pub fn with_stored(mut options: Vec<(String, String)>, stored: &str, label: Stri
 }
 
 /// The button of a form, and the note that its last values were saved.
-pub fn save(v: &Visit) -> Markup {
+pub fn save(v: &PageRequest) -> Markup {
     let saved = v.query.split('&').any(|pair| pair == "saved");
     html! {
         div.row {

@@ -5,7 +5,7 @@ use jiff::{Timestamp, Zoned};
 use maud::{Markup, html};
 use zoneward_ops::text::units::utc_time;
 
-use crate::Visit;
+use crate::PageRequest;
 
 /// Milliseconds, or RFC 3339 as the REST structs have it.
 pub trait PointInTime {
@@ -24,7 +24,7 @@ impl PointInTime for String {
     }
 }
 
-impl Visit {
+impl PageRequest {
     pub fn zoned(&self, ms: u64) -> Zoned {
         let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         at.unwrap_or(Timestamp::MAX).to_zoned(self.time_zone.clone())

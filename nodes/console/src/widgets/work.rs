@@ -9,7 +9,7 @@ use zoneward_http::api::queries::restores::RestoreView;
 use zoneward_http::api::steps::StepView;
 use zoneward_http::api::waits::WaitView;
 
-use crate::Visit;
+use crate::PageRequest;
 use crate::widgets::parts::{ByteProgress, StatusColor, callout, english, english_sentence, name, on_devices, running};
 use crate::widgets::time::PointInTime;
 
@@ -19,14 +19,14 @@ pub fn short_name(path: &str) -> &str {
 }
 
 /// `photos, music and 2 more`
-pub fn names<'a>(v: &Visit, paths: impl Iterator<Item = &'a String>, others: u64) -> Markup {
+pub fn names<'a>(v: &PageRequest, paths: impl Iterator<Item = &'a String>, others: u64) -> Markup {
     let all: Vec<_> = paths.map(|path| short_name(path)).collect();
     let (shown, rest) = all.split_at(all.len().min(3));
     let more = others + rest.len() as u64;
     html! { (name(shown.join(&say!(v, ", ")))) @if more > 0 { (say!(v, " and {more} more")) } }
 }
 
-pub fn details(v: &Visit, page: &str) -> Markup {
+pub fn details(v: &PageRequest, page: &str) -> Markup {
     html! { a.hush href=(v.to(page)) { (say!(v, "Details")) } }
 }
 
@@ -53,7 +53,7 @@ pub enum ReasonDetail {
 }
 
 /// A backup's card, and the reasons why it waits.
-pub fn backup(v: &Visit, b: &RunningView, reasons: ReasonDetail, action: Markup) -> Markup {
+pub fn backup(v: &PageRequest, b: &RunningView, reasons: ReasonDetail, action: Markup) -> Markup {
     let devices: BTreeSet<_> = b.sources.iter().flat_map(|s| s.devices.clone()).collect();
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
     let label = html! {
@@ -80,14 +80,14 @@ pub fn backup(v: &Visit, b: &RunningView, reasons: ReasonDetail, action: Markup)
 }
 
 /// The end of a sentence about something that is tried again.
-fn next_try(v: &Visit, at: &impl PointInTime) -> String {
+fn next_try(v: &PageRequest, at: &impl PointInTime) -> String {
     match at.ms().saturating_sub(v.now_ms).div_ceil(1000) {
         0 => say!(v, "; retrying now."),
         seconds => say!(v, "; retrying in {span}.", span = v.span(seconds)),
     }
 }
 
-fn wait(v: &Visit, w: &WaitView, reasons: ReasonDetail) -> Markup {
+fn wait(v: &PageRequest, w: &WaitView, reasons: ReasonDetail) -> Markup {
     if w.reason == "held" {
         return html! { p { (english_sentence(v, &w.why)) } };
     }
@@ -128,7 +128,7 @@ fn wait(v: &Visit, w: &WaitView, reasons: ReasonDetail) -> Markup {
     }
 }
 
-pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
+pub fn restore(v: &PageRequest, r: &RestoreView) -> Markup {
     let label = html! { (say!(v, "Restoring to ")) strong { (name(&r.to)) } };
     let total = (r.state == "running").then_some(r.total_bytes);
     let progress =
@@ -137,14 +137,14 @@ pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
 }
 
 /// Says that a backup is a part of a long one.
-pub fn only_part(v: &Visit, source: &str, files: u64) -> Markup {
+pub fn only_part(v: &PageRequest, source: &str, files: u64) -> Markup {
     let n = v.many(files, "file", "files");
     let text = say!(v, "is incomplete in this checkpoint, which is missing {n}.", n = n);
     callout(StatusColor::Warn, html! { p { strong { (name(source)) } " " (text) } })
 }
 
 /// A step outside a backup.
-pub fn step(v: &Visit, s: &StepView) -> Markup {
+pub fn step(v: &PageRequest, s: &StepView) -> Markup {
     let doing = match s.kind.as_str() {
         "upload" | "stage" => say!(v, "Creating another copy"),
         "rebuild" => say!(v, "Replacing a damaged copy"),

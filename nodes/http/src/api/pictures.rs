@@ -17,7 +17,7 @@ use zoneward_pictures::{Converter, INPUT_LEN_MAX, PictureFormat, PictureJob, Pic
 use zoneward_restore::history::History;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CheckpointId, Digest};
-use zoneward_sectors::restore::{FilePiece, InOrder, NoReadableCopy};
+use zoneward_sectors::restore::{FilePiece, NoReadableCopy, SequentialFileReader};
 use zoneward_sectors::tree::entry::{EntryKind, Extent};
 use zoneward_sources::kinds::shared::sandbox::unused_id;
 use zoneward_sources::kinds::shared::tool::{Tool, WaitLimits, which};
@@ -164,8 +164,9 @@ fn of_file(api: &Api, opened: &Opened, name: &[u8], size: PictureSize) -> Result
     }
     // The first extent of a photo mostly has its thumbnail. The others are fetched only if the decoder reads on.
     let opener = &opened.opener;
-    let read =
-        |part: &[Extent]| InOrder::new(opener.clone(), *opener.fingerprint_key(), part.to_vec().into(), AHEAD_LEN);
+    let read = |part: &[Extent]| {
+        SequentialFileReader::new(opener.clone(), *opener.fingerprint_key(), part.to_vec().into(), AHEAD_LEN)
+    };
     let (first, rest) = extents.split_at(extents.len().min(1));
     let mut content = Content { pieces: read(first).chain(read(rest)), piece: None, failure: None };
     let made = convert(&mut content, gap, size, &WaitLimits { silence: WAIT, stop: api.node.stop.clone() });

@@ -17,7 +17,7 @@ use zoneward_backup::packing::PackEvent;
 use zoneward_backup::repack::awaited_copies::{waiting_message, waits_as_planned};
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::SILENT_MS;
-use zoneward_model::planning::backup_queue::{DeviceFitness, outlasts_silence};
+use zoneward_model::planning::backup_queue::{NodeReadiness, outlasts_silence};
 use zoneward_model::planning::gate::AwaitedWork;
 use zoneward_model::planning::plan::{TargetCapacities, Work, plan, queue};
 use zoneward_model::records::{
@@ -178,7 +178,7 @@ impl BackupWatch {
     fn status_with_majority(&self, cx: &OpContext) -> Result<NodeStatus, Failure> {
         let status = self.observer.status()?;
         let state = cx.newest_state();
-        let is_off = |id: &&NodeId| fit_of(&state, &status.reports, **id, MISSED_MS) == DeviceFitness::Off;
+        let is_off = |id: &&NodeId| fit_of(&state, &status.reports, **id, MISSED_MS) == NodeReadiness::Off;
         let may_lack_majority = status.voters.iter().filter(is_off).count() * 2 >= status.voters.len();
         if !may_lack_majority {
             return Ok(status);
@@ -198,7 +198,7 @@ impl BackupWatch {
         for _ in 1..POLLS {
             let is_member = |node: &&Node| node.standing == MemberState::Member;
             let is_silent =
-                |node: &Node| fit_of(&cx.state(), &status.reports, node.id, SILENT_MS) == DeviceFitness::Off;
+                |node: &Node| fit_of(&cx.state(), &status.reports, node.id, SILENT_MS) == NodeReadiness::Off;
             if !cx.state().nodes.values().filter(is_member).any(is_silent) {
                 break;
             }
@@ -255,7 +255,7 @@ impl BackupWatch {
             !matches!(work, Work::Audit { .. }) && (scope.has(work) || is_on_lacking_target)
         };
         let is_asleep = |lease: &Lease| {
-            fit_of(state, &status.reports, lease.node, SILENT_MS) == DeviceFitness::Off
+            fit_of(state, &status.reports, lease.node, SILENT_MS) == NodeReadiness::Off
                 && outlasts_silence(state, lease)
         };
         let is_at_work = |lease: &Lease| lease.work.iter().any(is_progress) && !is_asleep(lease);

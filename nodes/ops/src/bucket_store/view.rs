@@ -44,7 +44,7 @@ pub struct StoreLevel {
     /// 1 (best) … 7
     pub number: u8,
     pub name: String,
-    /// The reason and the advice as text, and as a kind from docs/dev/problems.md.
+    /// The reason and the advice as text, and as a kind from docs/dev/troubles.md.
     #[schema(value_type = String)]
     pub reason: Text,
     pub kind: String,

@@ -20,44 +20,44 @@ use zoneward_targets::server::{ServeError, TokenError};
 use zoneward_targets::{Op, TargetError, TargetRetry};
 use zoneward_transport::identity::IdentityError;
 use zoneward_zone::errors::{CommandError, WorkloadError, ZoneError};
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::util::log::chain;
 
 use crate::errors::{Failure, RequestFault, exit, table, typed};
 
-impl From<HomeError> for Failure {
-    fn from(e: HomeError) -> Self {
+impl From<StateDirError> for Failure {
+    fn from(e: StateDirError) -> Self {
         Self::from(&e)
     }
 }
 
-impl From<&HomeError> for Failure {
-    fn from(e: &HomeError) -> Self {
+impl From<&StateDirError> for Failure {
+    fn from(e: &StateDirError) -> Self {
         match e {
-            HomeError::NoZone(home) => {
+            StateDirError::NoZone(home) => {
                 Failure::new(table::NO_ZONE, t!("there is no zone in {}", home.display())).help(no_zone(home))
             }
-            HomeError::Exists(home) => {
+            StateDirError::Exists(home) => {
                 Failure::new(table::ZONE_EXISTS, t!("{} already contains a zone", home.display())).help(
                     "zoneward status --all shows it, and zoneward backup PATH backs up into it. To create another \
                      zone, use a different --home",
                 )
             }
-            HomeError::Busy { pid, .. } if pid.is_empty() => {
+            StateDirError::Busy { pid, .. } if pid.is_empty() => {
                 Failure::new(table::HOME_BUSY, Text::of(e)).help("wait until it is done; there is no lock to remove")
             }
-            HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, Text::of(e))
+            StateDirError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, Text::of(e))
                 .help(t!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
-            HomeError::OnlySeen(_) => Failure::new(table::HOME_BUSY, Text::of(e))
+            StateDirError::OnlySeen(_) => Failure::new(table::HOME_BUSY, Text::of(e))
                 .help("try again when the state directory is no longer in use"),
-            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, Text::of(e)).help(
+            StateDirError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, Text::of(e)).help(
                 "zoneward up finishes the wipe; then you can remove the folder, or use it to join a zone as a new node",
             ),
-            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, Text::of(e)).help(
+            StateDirError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, Text::of(e)).help(
                 "choose a --home on a disk of this computer; a FAT-formatted USB stick can still be used as a \
                      target",
             ),
-            HomeError::Io { path, source, .. } => with_help(Failure::new(table::HOME_IO, chain(e)), path, source),
+            StateDirError::Io { path, source, .. } => with_help(Failure::new(table::HOME_IO, chain(e)), path, source),
         }
     }
 }

@@ -44,9 +44,7 @@ pub enum ChannelKind {
     Webhook(WebEndpoint),
     Ping(WebEndpoint),
     Chat(Chat),
-    Command {
-        words: Vec<String>,
-    },
+    Command { words: Vec<String> },
 }
 
 #[messages]

@@ -37,7 +37,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
 use zoneward_zone::home::kit_proof::KitProof;
-use zoneward_zone::home::{HomeError, StateDir};
+use zoneward_zone::home::{StateDir, StateDirError};
 use zoneward_zone::init::{TargetAccess, put_owner_key};
 use zoneward_zone::keys::sealed_key;
 use zoneward_zone::util::log::{chain, dropped};
@@ -146,7 +146,7 @@ pub struct LostZone {
 }
 
 /// A state directory whose state is recovered.
-pub struct RecoveredHome {
+pub struct RecoveredStateDir {
     /// `None` in a resumed recovery.
     pub owner: Option<Arc<OwnerKeys>>,
     /// Why the state may not be the newest.
@@ -217,13 +217,13 @@ pub fn look(home: &Path, search: &ZoneSearch<'_>, is_list: bool, person: &dyn Re
 }
 
 /// Recovers the zone's state and makes this the state directory of its only node, unless an earlier run has done that.
-pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) -> Result<RecoveredHome, Failure> {
+pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) -> Result<RecoveredStateDir, Failure> {
     if let Some(begun) = pending(dir)? {
         if let Some(device) = request.replaces {
             refuse_other_device(&person.open()?, device)?;
         }
         person.say(&t!("the zone metadata is already restored; continuing with the files"));
-        return Ok(RecoveredHome { owner: None, doubt: begun.doubt });
+        return Ok(RecoveredStateDir { owner: None, doubt: begun.doubt });
     }
     let Some(search) = &request.search else {
         return Err(Failure::new(
@@ -233,7 +233,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
         .help("specify a target of the lost zone: zoneward recover --target URL"));
     };
     if STATE.path(dir).exists() {
-        return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
+        return Err(ZoneError::from(StateDirError::Exists(dir.to_owned())).into());
     }
     let LostZone { target, place, chosen, mut found } = look(dir, search, false, person)?;
     let channels = channels::inherit(&mut found);
@@ -282,7 +282,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     if request.in_place {
         person.say(&STOP_OLD_NODES.into());
     }
-    Ok(RecoveredHome { owner: Some(owner.into()), doubt })
+    Ok(RecoveredStateDir { owner: Some(owner.into()), doubt })
 }
 
 /// Refuses `--as` for a resumed recovery that began as another node.

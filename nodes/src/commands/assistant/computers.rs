@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_base::message::Text;
 use zoneward_console::assistant::computers::{ComputerInvitation, JoinProgress};
-use zoneward_console::assistant::{Fields, FormRetry, Visit, computers as pages, respond, untrimmed};
+use zoneward_console::assistant::{Fields, FormRetry, PageRequest, computers as pages, respond, untrimmed};
 use zoneward_http::api::Problem;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::NodeId;
@@ -90,7 +90,7 @@ pub fn pages(config: &mut ServiceConfig) {
 }
 
 #[get("/invite")]
-async fn ask_passphrase(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn ask_passphrase(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     Ok(respond(
         &v,
         pages::invite(&v, &ask(&desk, AssistantDesk::computer).await?, &fields.text("replaces"), &FormRetry::default()),
@@ -109,7 +109,7 @@ fn attend(desk: &AssistantDesk, options: &[String], passphrase: &str) -> Result<
 }
 
 #[post("/invite")]
-async fn open_invite(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn open_invite(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let option =
         |(name, field)| Some(fields.text(field)).filter(|text| !text.is_empty()).map(|text| format!("--{name}={text}"));
     let options: Vec<_> = [("name", "name"), ("as", "replaces")].into_iter().filter_map(option).collect();
@@ -134,13 +134,13 @@ async fn open_invite(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Ass
 }
 
 #[get("/invitation")]
-async fn follow_invite(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn follow_invite(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     let now = desk.computers.invitation.lock().clone();
     Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::invitation(&v, &now, &warnings()))))
 }
 
 #[post("/invitation")]
-async fn answer(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn answer(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     // A no is final.
     if desk.computers.go_on().is_ok() {
         *desk.computers.answer.lock() = Some(fields.text("visitor"));
@@ -149,12 +149,12 @@ async fn answer(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Assistan
 }
 
 #[get("/join")]
-async fn ask_code(v: Visit) -> AssistantResponse {
+async fn ask_code(v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, pages::join(&v, &FormRetry::default())))
 }
 
 #[post("/join")]
-async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn join(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let code = fields.text("code");
     if let Err(e) = InviteCode::find(&code) {
         return Ok(respond(
@@ -198,7 +198,7 @@ fn is_successor(desk: &AssistantDesk) -> Result<bool, Failure> {
 }
 
 #[get("/joining")]
-async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn follow_join(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     let Some(mut now) = desk.computers.joining.lock().clone() else { return Ok(v.redirect("")) };
     // The other computer records the successor after the hand-over, so its first records may not name one.
     if matches!(now.end, Some(Ok(false))) {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
-use zoneward_console::assistant::{Fields, FormRetry, Visit, first, respond, untrimmed};
+use zoneward_console::assistant::{Fields, FormRetry, PageRequest, first, respond, untrimmed};
 use zoneward_http::api::Problem;
 use zoneward_http::api::queries::setup::disks;
 use zoneward_http::console_auth::password;
@@ -29,7 +29,7 @@ pub fn pages(config: &mut ServiceConfig) {
 }
 
 #[get("/disk")]
-async fn pick(v: Visit) -> AssistantResponse {
+async fn pick(v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, first::disk(&v, &disks().await?)))
 }
 
@@ -42,7 +42,7 @@ async fn chosen(fields: &Fields) -> Result<Option<AttachedDisk>, Problem> {
 }
 
 #[get("/new")]
-async fn ask_passphrase(v: Visit, fields: Fields) -> AssistantResponse {
+async fn ask_passphrase(v: PageRequest, fields: Fields) -> AssistantResponse {
     Ok(respond(&v, first::passphrase(&v, chosen(&fields).await?.as_ref(), &FormRetry::default())))
 }
 
@@ -53,7 +53,7 @@ fn new_passphrase(fields: &Fields) -> Result<Zeroizing<String>, Problem> {
 }
 
 #[post("/new")]
-async fn create(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn create(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let disk = chosen(&fields).await?;
     let made = async {
         let text = new_passphrase(&fields)?;
@@ -99,12 +99,12 @@ fn init(desk: &AssistantDesk, disk: Option<&AttachedDisk>, has_rules: bool, pass
 }
 
 #[get("/passphrase")]
-async fn ask_change(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn ask_change(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, first::change(&v, &ask(&desk, AssistantDesk::computer).await?, &FormRetry::default())))
 }
 
 #[post("/passphrase")]
-async fn change(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn change(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let changed = async {
         let old = Zeroizing::new(untrimmed(&fields, "secret"));
         let new = new_passphrase(&fields)?;
@@ -129,12 +129,12 @@ async fn change(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Assistan
 }
 
 #[get("/folders")]
-async fn ask_folders(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn ask_folders(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, first::folders(&v, &ask(&desk, AssistantDesk::computer).await?, &warnings(), &FormRetry::default())))
 }
 
 #[post("/folders")]
-async fn add_folders(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn add_folders(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let ticked = fields.all("folder").map(|folder| String::from_utf8_lossy(folder).into_owned());
     let all: Vec<PathBuf> =
         ticked.chain([fields.text("other")]).filter(|path| !path.is_empty()).map(Into::into).collect();

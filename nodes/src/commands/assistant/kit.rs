@@ -3,7 +3,7 @@
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
-use zoneward_console::assistant::{Fields, FormRetry, Page, Visit, kit, respond, server, untrimmed};
+use zoneward_console::assistant::{Fields, FormRetry, Page, PageRequest, kit, respond, server, untrimmed};
 use zoneward_http::api::Problem;
 use zoneward_ops::access::kit::{confirmation, word_in};
 use zoneward_ops::errors::Failure;
@@ -26,7 +26,7 @@ fn next(has_folders: bool) -> &'static str {
     if has_folders { "" } else { "folders" }
 }
 
-async fn page(desk: &Data<AssistantDesk>, v: &Visit, retry: &FormRetry) -> Result<Page, Problem> {
+async fn page(desk: &Data<AssistantDesk>, v: &PageRequest, retry: &FormRetry) -> Result<Page, Problem> {
     let computer = ask(desk, AssistantDesk::computer).await?;
     Ok(match computer.has_kit {
         true => kit::print(v, &desk.kit_words, next(!computer.folders.is_empty()), &warnings(), retry),
@@ -35,7 +35,7 @@ async fn page(desk: &Data<AssistantDesk>, v: &Visit, retry: &FormRetry) -> Resul
 }
 
 #[get("/kit")]
-async fn show(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn show(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, page(&desk, &v, &FormRetry::default()).await?))
 }
 
@@ -45,7 +45,7 @@ async fn sheets(desk: Data<AssistantDesk>) -> AssistantResponse {
 }
 
 #[post("/kit")]
-async fn prove(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn prove(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let computer = ask(&desk, AssistantDesk::computer).await?;
     // Without a kit, this is a second click.
     if computer.has_kit {
@@ -69,7 +69,7 @@ fn take_away(desk: &AssistantDesk, html: &str) -> Result<(), Failure> {
 }
 
 #[post("/words")]
-async fn renew(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn renew(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let typed = Zeroizing::new(untrimmed(&fields, "secret"));
     let is_anew = fields.has("anew");
     let written = task(&desk, move |desk| {

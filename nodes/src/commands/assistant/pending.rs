@@ -7,10 +7,10 @@ use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_console::assistant::pending::{PendingItems, UndoneView};
-use zoneward_console::assistant::{Fields, FormRetry, Visit, pending as pages, respond, untrimmed};
+use zoneward_console::assistant::{Fields, FormRetry, PageRequest, pending as pages, respond, untrimmed};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::health::issues::{self, of_row};
-use zoneward_ops::zone::recover::pending::{self, RemainingRows};
+use zoneward_ops::zone::recover::pending::{self, PendingRestorePlan};
 use zoneward_sectors::keys::owner::OwnerKeys;
 
 use super::recovery::BrowserRecovery;
@@ -24,7 +24,7 @@ pub struct Board {
     /// They are dropped when no row of this computer is left.
     keys: Mutex<Option<Arc<OwnerKeys>>>,
     /// The person agrees to what they have seen, whatever the state says by then.
-    shown: Mutex<Option<RemainingRows>>,
+    shown: Mutex<Option<PendingRestorePlan>>,
     /// The item that is being restored.
     now: Mutex<Option<String>>,
     failures: Mutex<Vec<Failure>>,
@@ -62,11 +62,11 @@ fn list(desk: &AssistantDesk) -> Result<PendingItems, Failure> {
     let mut zone = open_for(&desk.g, ZoneUse::Read)?;
     let board = &desk.rest;
     let locked = || Failure::new(table::PASSPHRASE_NEEDED, "the 24 recovery words are required");
-    let own = match RemainingRows::of(&mut zone, &[], |_| board.keys.lock().clone().ok_or_else(locked)) {
+    let own = match PendingRestorePlan::of(&mut zone, &[], |_| board.keys.lock().clone().ok_or_else(locked)) {
         Err(failure) if failure.is(table::PASSPHRASE_NEEDED) => None,
         own => Some(own?),
     };
-    if own.as_ref().is_some_and(RemainingRows::is_empty) {
+    if own.as_ref().is_some_and(PendingRestorePlan::is_empty) {
         *board.keys.lock() = None;
     }
     let mut rows = issues::not_back_rows(&zone);
@@ -83,13 +83,13 @@ fn list(desk: &AssistantDesk) -> Result<PendingItems, Failure> {
     })
 }
 
-async fn page(desk: &Data<AssistantDesk>, v: &Visit, retry: &FormRetry) -> AssistantResponse {
+async fn page(desk: &Data<AssistantDesk>, v: &PageRequest, retry: &FormRetry) -> AssistantResponse {
     let (computer, list) = ask(desk, |desk| Ok((desk.computer()?, list(desk)?))).await?;
     Ok(respond(v, pages::list(v, &computer, &list, &warnings(), retry)))
 }
 
 #[get("/rest")]
-async fn show(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn show(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     if desk.is_busy() && desk.rest.page().is_some() {
         return Ok(v.redirect("rest/work"));
     }
@@ -99,7 +99,7 @@ async fn show(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
 /// Makes one change, and shows the list again.
 async fn change(
     desk: Data<AssistantDesk>,
-    v: Visit,
+    v: PageRequest,
     call: impl FnOnce(&AssistantDesk) -> Result<(), Failure> + Send + 'static,
 ) -> AssistantResponse {
     desk.rest.failures.lock().clear();
@@ -110,7 +110,7 @@ async fn change(
 }
 
 #[post("/rest")]
-async fn unlock(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn unlock(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let secret = Zeroizing::new(untrimmed(&fields, "secret"));
     change(desk, v, move |desk| {
         let keys = desk.unlock(&open_for(&desk.g, ZoneUse::Read)?, &secret)?;
@@ -121,43 +121,43 @@ async fn unlock(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Assistan
 }
 
 #[post("/rest/give-up")]
-async fn give_up(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn give_up(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let name = untrimmed(&fields, "name");
     change(desk, v, move |desk| pending::give_up(&open(&desk.g)?, &[name]).map(drop)).await
 }
 
 #[post("/rest/remove")]
-async fn remove(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn remove(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let name = untrimmed(&fields, "name");
     change(desk, v, move |desk| desk.run(&[&"target", &"remove", &"--lose-copies", &"--", &name], None)).await
 }
 
-fn bring_back(desk: &AssistantDesk, rest: &RemainingRows) -> Result<(), Failure> {
+fn bring_back(desk: &AssistantDesk, rest: &PendingRestorePlan) -> Result<(), Failure> {
     run(&desk.g, &mut open(&desk.g)?, rest, &BrowserRecovery::at(desk))?;
     first::back_up(desk)
 }
 
 #[post("/rest/agree")]
-async fn agree(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn agree(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     // Without it, this is a second click.
     let Some(shown) = desk.rest.shown.lock().take() else { return Ok(v.redirect("rest")) };
     work(&desk, &v, move |desk| bring_back(desk, &shown))
 }
 
 #[post("/rest/undo")]
-async fn undo(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn undo(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     work(&desk, &v, move |desk| ransomware::undo(desk, &fields.text("source")))
 }
 
 #[post("/rest/that-was-me")]
-async fn that_was_me(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn that_was_me(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     change(desk, v, move |desk| ransomware::that_was_me(desk, &fields.text("source"))).await
 }
 
 /// Begins a long step, and leads to its progress.
 fn work(
     desk: &Data<AssistantDesk>,
-    v: &Visit,
+    v: &PageRequest,
     call: impl FnOnce(&AssistantDesk) -> Result<(), Failure> + Send + 'static,
 ) -> AssistantResponse {
     let prepare = || {
@@ -172,7 +172,7 @@ fn work(
 }
 
 #[get("/rest/work")]
-async fn follow(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn follow(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     let last = desk.rest.now.lock().clone();
     let now = if desk.is_busy() { last } else { None };
     Ok(respond(&v, pages::working(&v, now.as_deref())))

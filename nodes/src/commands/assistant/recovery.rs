@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_base::message::Text;
 use zoneward_console::assistant::loss::{FoundZone, ReturnProgress};
-use zoneward_console::assistant::{Fields, FormRetry, Visit, loss as pages, respond};
+use zoneward_console::assistant::{Fields, FormRetry, PageRequest, loss as pages, respond};
 use zoneward_http::api::Problem;
 use zoneward_http::api::queries::alarms::AlarmView;
 use zoneward_http::api::queries::setup::disks;
@@ -45,7 +45,7 @@ use crate::commands::{ZoneUse, open_for};
 use crate::output::warnings;
 
 /// All that opens the backups.
-struct Way {
+struct RecoveryAccess {
     place: TargetAccess,
     words: Zeroizing<String>,
 }
@@ -53,7 +53,7 @@ struct Way {
 /// The user in the browser. Without a `way`, they resume an interrupted recovery.
 pub(super) struct BrowserRecovery<'a> {
     desk: &'a AssistantDesk,
-    way: Option<&'a Way>,
+    way: Option<&'a RecoveryAccess>,
 }
 
 impl<'a> BrowserRecovery<'a> {
@@ -61,7 +61,7 @@ impl<'a> BrowserRecovery<'a> {
         Self { desk, way: None }
     }
 
-    fn way(&self) -> Result<&Way, Failure> {
+    fn way(&self) -> Result<&RecoveryAccess, Failure> {
         self.way.ok_or_else(|| Failure::new(table::PASSPHRASE_NEEDED, "the 24 recovery words are required"))
     }
 }
@@ -159,7 +159,7 @@ impl RecoveryUi for BrowserRecovery<'_> {
 
 #[derive(Default)]
 pub struct Board {
-    way: Mutex<Option<Arc<Way>>>,
+    way: Mutex<Option<Arc<RecoveryAccess>>>,
     course: Mutex<Option<Arc<RecoveryProgress>>>,
     end: Mutex<Option<Result<bool, Failure>>>,
     has_corruption: AtomicBool,
@@ -170,16 +170,16 @@ pub fn pages(config: &mut ServiceConfig) {
 }
 
 #[get("/loss")]
-async fn pick(v: Visit) -> AssistantResponse {
+async fn pick(v: PageRequest) -> AssistantResponse {
     Ok(respond(&v, pages::place(&v, &disks().await?)))
 }
 
 #[get("/open")]
-async fn ask_words(v: Visit, fields: Fields) -> AssistantResponse {
+async fn ask_words(v: PageRequest, fields: Fields) -> AssistantResponse {
     Ok(respond(&v, pages::open(&v, &fields.text("place"), &FormRetry::default())))
 }
 
-fn open(desk: &AssistantDesk, way: Way) -> Result<FoundZone, Failure> {
+fn open(desk: &AssistantDesk, way: RecoveryAccess) -> Result<FoundZone, Failure> {
     let seen = recover::look(&desk.home, &ZoneSearch::default(), false, &BrowserRecovery { desk, way: Some(&way) })?;
     let found = seen.found;
     let fingerprint = zoneward_ops::access::kit::grouped(&seen.chosen.keys.public().fingerprint());
@@ -201,7 +201,7 @@ fn open(desk: &AssistantDesk, way: Way) -> Result<FoundZone, Failure> {
 }
 
 #[post("/open")]
-async fn look(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn look(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let [place, words] = ["place", "secret"].map(|field| Zeroizing::new(fields.text(field)));
     let has_slip =
         words.split_whitespace().count() > 12 && zoneward_sectors::keys::keyfile::Words::parse(&words).is_err();
@@ -212,7 +212,7 @@ async fn look(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
             let code = TargetCode::parse(&place).map_err(|e| Problem::value("/place", Text::of(&e)))?;
             TargetAccess { url: code.url, credentials: Some(code.credentials) }
         };
-        task(&desk, move |desk| open(desk, Way { place, words })).await
+        task(&desk, move |desk| open(desk, RecoveryAccess { place, words })).await
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
@@ -243,7 +243,7 @@ fn bring(person: &BrowserRecovery<'_>, replaces: Option<&str>) -> Result<bool, F
 }
 
 #[post("/return")]
-async fn bring_back(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantResponse {
+async fn bring_back(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> AssistantResponse {
     let board = &desk.loss;
     let replaces = Some(fields.text("replaces")).filter(|name| !name.is_empty());
     let way = board.way.lock().clone();
@@ -266,7 +266,7 @@ async fn bring_back(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Assi
 }
 
 #[get("/return")]
-async fn follow(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+async fn follow(desk: Data<AssistantDesk>, v: PageRequest) -> AssistantResponse {
     let is_busy = desk.is_busy();
     // The progress stays locked while its result is read.
     let (files, end) = {

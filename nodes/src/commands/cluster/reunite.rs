@@ -64,7 +64,7 @@ fn refused(obstacle: ForceQuorumError, lacks_words: bool) -> Failure {
 
 /// A backup whose work the newest one lacks.
 #[derive(serde::Serialize)]
-struct Covered {
+struct SupersededBackup {
     source: String,
     checkpoint: u64,
 }
@@ -78,7 +78,7 @@ fn tell(out: Out, plan: &ReunitedZone, applied: bool) {
     let notes: Vec<Text> = plan.unasked.iter().map(zoneward_ops::zone::recover::notes::note).collect();
     let covered = Vec::from_iter(plan.covered.iter().filter_map(|it| {
         let source = show_path(&state.full_name(state.sources.get(&it.source)?));
-        Some(Covered { source, checkpoint: state.checkpoints.get(&it.checkpoint)?.seq })
+        Some(SupersededBackup { source, checkpoint: state.checkpoints.get(&it.checkpoint)?.seq })
     }));
     out.json(&serde_json::json!({
         "schema": "zoneward.reunite/1", "applied": applied, "from": plan.from, "adopted": plan.adopted,
@@ -104,7 +104,7 @@ fn tell(out: Out, plan: &ReunitedZone, applied: bool) {
     for note in &notes {
         out.warn(note);
     }
-    for Covered { source, checkpoint } in &covered {
+    for SupersededBackup { source, checkpoint } in &covered {
         out.warn(t!(
             "{source} may be missing the files of checkpoint {checkpoint}, because the zone continued without them. \
              That checkpoint is pinned. To restore its files: zoneward restore {} --to DIR",

@@ -21,7 +21,7 @@ use zoneward_ops::process::release::RELEASE;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::input_file;
 use zoneward_transport::{InviteCode, InviteError, JoinError, LinkFailure};
-use zoneward_zone::home::{HomeError, StateDir};
+use zoneward_zone::home::{StateDir, StateDirError};
 use zoneward_zone::util::log::chain;
 
 use crate::cli::{GlobalArgs, JoinArgs, UpArgs};
@@ -29,7 +29,7 @@ use crate::commands::cluster::console;
 use crate::commands::daemon::serving;
 use crate::commands::{home, threads};
 use crate::daemon::client::{ClientError, DaemonClient};
-use crate::daemon::presence::Presence;
+use crate::daemon::presence::DaemonLock;
 use crate::daemon::{Daemon, DaemonSettings, day, notify};
 use crate::disk_full;
 use crate::output::Out;
@@ -58,12 +58,12 @@ fn settings(a: &UpArgs) -> Result<DaemonSettings, Failure> {
 }
 
 /// Announces the start to commands. A second daemon is refused here, or its error would be "address in use".
-fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
+fn announce(dir: &Path) -> Result<Option<DaemonLock>, Failure> {
     // This lock comes first, so that a command that finds the state directory taken knows by whom.
-    let presence = StateDir::guest(dir).state().exists().then(|| Presence::take(dir));
+    let presence = StateDir::guest(dir).state().exists().then(|| DaemonLock::take(dir));
     let pid = match StateDir::open(dir) {
-        Err(HomeError::Busy { pid, .. }) if DaemonClient::connect(dir).is_ok() => pid,
-        Err(busy @ HomeError::Busy { .. }) => return Err(busy.into()),
+        Err(StateDirError::Busy { pid, .. }) if DaemonClient::connect(dir).is_ok() => pid,
+        Err(busy @ StateDirError::Busy { .. }) => return Err(busy.into()),
         Ok(_) => return Ok(presence.transpose()?),
         // The start reports any other error.
         Err(_) => return Ok(None),
@@ -303,7 +303,7 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
                 .why(chain(&e))
                 .help("leave the daemon running, and install the same release as the daemon's or a newer one")
         })?,
-        None if matches!(file.try_exists(), Ok(false)) => return Err(HomeError::NoZone(dir).into()),
+        None if matches!(file.try_exists(), Ok(false)) => return Err(StateDirError::NoZone(dir).into()),
         None => Store::read_only(&file).map_err(|e| crate::daemon::resync::explain(&dir, e.into()))?,
     };
     let level = state.feature_level();

@@ -117,7 +117,7 @@ pub fn after_change(g: &GlobalArgs) {
 }
 
 /// Who has the channels after an exchange.
-enum Reach {
+enum ChannelSyncResult {
     NoDaemon,
     OlderDaemon,
     /// This node, and these others.
@@ -138,17 +138,17 @@ fn was_sent(answer: &str) -> Text {
 }
 
 impl NotifyContext<'_> {
-    fn exchange(&self) -> Result<Reach, Failure> {
+    fn exchange(&self) -> Result<ChannelSyncResult, Failure> {
         if self.zone.is_none() {
-            return Ok(Reach::NoDaemon);
+            return Ok(ChannelSyncResult::NoDaemon);
         }
         match daemon::post(self.g, "/local/notices", &()) {
-            Ok(None) => Ok(Reach::NoDaemon),
-            Err(ClientError::NotFound) => Ok(Reach::OlderDaemon),
+            Ok(None) => Ok(ChannelSyncResult::NoDaemon),
+            Err(ClientError::NotFound) => Ok(ChannelSyncResult::OlderDaemon),
             answer => {
                 let others =
                     answer.and_then(|b| b.and_then(|b| serde_json::from_slice(&b).ok()).ok_or(ClientError::Answer));
-                Ok(Reach::Also(others.map_err(node::client_failed)?))
+                Ok(ChannelSyncResult::Also(others.map_err(node::client_failed)?))
             }
         }
     }
@@ -165,15 +165,17 @@ impl NotifyContext<'_> {
         let state = zone.state();
         let out = self.out;
         match self.exchange()? {
-            Reach::NoDaemon if state.nodes.len() == 1 => out.say(
+            ChannelSyncResult::NoDaemon if state.nodes.len() == 1 => out.say(
                 "no daemon is running, so notifications are sent only at the end of each backup. If backups stop, \
                  only a ping monitor can alert you",
             ),
-            Reach::NoDaemon => {
+            ChannelSyncResult::NoDaemon => {
                 out.warn("no daemon is running here, so other nodes do not get this change until you run: zoneward up")
             }
-            Reach::OlderDaemon => out.warn("the daemon here runs a release that cannot send notifications: restart it"),
-            Reach::Also(others) => {
+            ChannelSyncResult::OlderDaemon => {
+                out.warn("the daemon here runs a release that cannot send notifications: restart it")
+            }
+            ChannelSyncResult::Also(others) => {
                 let behind = keepers(state).into_iter().filter(|id| *id != zone.node() && !others.contains(id));
                 for name in behind.map(|id| device_name(state, id)) {
                     out.say(t!("{name} gets this change once it is reachable and runs this release"));

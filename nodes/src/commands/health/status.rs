@@ -43,7 +43,7 @@ use crate::commands::{ZoneUse, mirror, open, open_for, schedule};
 use crate::output::Out;
 
 /// A snapshot of the zone's health.
-pub(crate) struct StatusLook {
+pub(crate) struct StatusSnapshot {
     levels: SafetyRatings,
     brief: StatusSummary,
     room: Vec<Text>,
@@ -52,7 +52,7 @@ pub(crate) struct StatusLook {
     pub troubles: Vec<HealthIssue>,
 }
 
-impl StatusLook {
+impl StatusSnapshot {
     /// The safety ratings would advise a removed node to go on without the others.
     fn has_advice(&self, issue: &HealthIssue) -> bool {
         !matches!(issue.kind, HealthIssueKind::Level(_))
@@ -60,7 +60,7 @@ impl StatusLook {
     }
 }
 
-pub(crate) fn look(zone: &Zone, served: Option<&NodeStatus>, places: &Locations) -> StatusLook {
+pub(crate) fn look(zone: &Zone, served: Option<&NodeStatus>, places: &Locations) -> StatusSnapshot {
     let state = zone.state();
     let now_ms = now_ms();
     let none = BTreeMap::new();
@@ -72,7 +72,7 @@ pub(crate) fn look(zone: &Zone, served: Option<&NodeStatus>, places: &Locations)
         HealthInputs { state, reports, levels: &levels, here: &LocalObservations::of_zone(zone, served), now_ms };
     let troubles = troubles(sight);
     let room = zoneward_ops::retention::space::lines(state, &sight.here.outlooks);
-    StatusLook {
+    StatusSnapshot {
         brief: brief(sight, &troubles),
         room,
         continuous: CoverageView::all(zone, served),
@@ -127,8 +127,8 @@ fn concerns(issues: &[HealthIssue]) -> Vec<Text> {
 }
 
 /// The first lines, as on the console's Home: the worst fact, why, and at most three things to do.
-fn brief_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str, all: bool) {
-    let StatusLook { brief, troubles, .. } = look;
+fn brief_lines(out: &mut Vec<Text>, look: &StatusSnapshot, me: &str, all: bool) {
+    let StatusSnapshot { brief, troubles, .. } = look;
     out.push(sentences::headline(brief.headline));
     if let Some((why, issue)) = reason(look) {
         out.push(t!("  {}", on_one_line(&why)));
@@ -157,7 +157,7 @@ fn brief_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str, all: bool) {
 }
 
 /// The reason for the headline and its problem, unless the things to do name it.
-fn reason(StatusLook { levels, brief, troubles, .. }: &StatusLook) -> Option<(Text, Option<&HealthIssue>)> {
+fn reason(StatusSnapshot { levels, brief, troubles, .. }: &StatusSnapshot) -> Option<(Text, Option<&HealthIssue>)> {
     if brief.begins_with_cause {
         return None;
     }
@@ -171,8 +171,8 @@ fn reason(StatusLook { levels, brief, troubles, .. }: &StatusLook) -> Option<(Te
 }
 
 /// The problems that the first lines have not shown.
-fn issue_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str) {
-    let StatusLook { troubles, brief, .. } = look;
+fn issue_lines(out: &mut Vec<Text>, look: &StatusSnapshot, me: &str) {
+    let StatusSnapshot { troubles, brief, .. } = look;
     let headline = reason(look).and_then(|(_, issue)| issue);
     let shown = Vec::from_iter(brief.to_do.iter().chain(&brief.effect).chain(&brief.not_back).chain(headline));
     let rest = Vec::from_iter(troubles.iter().filter(|t| !shown.contains(t) && !t.is_hold() && look.has_advice(t)));
@@ -255,7 +255,7 @@ fn backup_lines(state: &State, served: Option<&NodeStatus>) -> Vec<Text> {
 }
 
 /// The zone's health, as lines for a user. With `all` every cause and problem is named.
-fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool) -> Vec<Text> {
+fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusSnapshot, all: bool) -> Vec<Text> {
     let state = zone.state();
     let levels = &look.levels;
     let mut out = Vec::new();
@@ -394,7 +394,7 @@ fn stored(state: &State) -> (u64, u64) {
 fn json(
     zone: &Zone,
     served: Option<&NodeStatus>,
-    StatusLook { levels, troubles, brief, continuous, store, .. }: &StatusLook,
+    StatusSnapshot { levels, troubles, brief, continuous, store, .. }: &StatusSnapshot,
 ) -> serde_json::Value {
     let state = zone.state();
     let last = state.newest().map(|c| {

@@ -7,6 +7,6 @@ mod time_arg;
 pub(crate) use self::checkpoint_arg::CheckpointPath;
 pub(crate) use self::deleted_paths::versions_of;
 pub(crate) use self::time_arg::{
-    ChosenMoment, is_for_person, print_json, report_doubts, report_taken, warn_of_alarms, warn_of_corrupted_moments,
-    warn_of_moments,
+    SelectedRecoveryPoint, is_for_person, print_json, report_doubts, report_taken, warn_of_alarms,
+    warn_of_corrupted_moments, warn_of_moments,
 };

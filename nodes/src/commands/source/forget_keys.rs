@@ -30,7 +30,7 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
     }
     forget_keys(zone)?;
     let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone, source)).unwrap_or_default();
-    let Left { unread, waiting, shared } = left(zone.state(), id);
+    let SectorsWithKeys { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
         (0, 0) if !copies.is_empty() => t!("deleted the keys of this source's own checkpoints"),
         (0, 0) => t!("deleted the source's keys: only the owner's key can decrypt its checkpoints"),
@@ -84,7 +84,7 @@ fn identify(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
 }
 
 /// A source's sectors that still have keys.
-struct Left {
+struct SectorsWithKeys {
     /// A copy has yet to be read for its stored id.
     unread: usize,
     /// All that will lose their keys.
@@ -93,10 +93,10 @@ struct Left {
     shared: usize,
 }
 
-fn left(state: &State, id: SourceId) -> Left {
+fn left(state: &State, id: SourceId) -> SectorsWithKeys {
     let mine = state.layers.values().filter(|l| l.source == id).map(|l| &l.id);
     let open: BTreeSet<SectorId> = state.needed_by(mine).0.difference(&state.keyless()).copied().collect();
     let waiting = open.iter().filter(|s| state.sectors.get(s).is_some_and(|s| s.write_only)).count();
     let unread: BTreeSet<SectorId> = state.copies.values().filter(|c| state.awaits_id(c)).map(|c| c.sector).collect();
-    Left { unread: unread.intersection(&open).count(), waiting, shared: open.len() - waiting }
+    SectorsWithKeys { unread: unread.intersection(&open).count(), waiting, shared: open.len() - waiting }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use zoneward_base::message::Text;
 
-use super::{SectorFiller, UnreadFate};
+use super::{SectorFiller, UnreadPathAction};
 use crate::limits::CATALOG_PART_MAX;
 use crate::pack::repack::UnmovedContent;
 use crate::pack::unit::UnitEvent;
@@ -106,14 +106,14 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         }
         let lost = fallback.lost;
         self.fall_back(path.clone(), fallback)?;
-        if self.action_of(&path) == Some(UnreadFate::Unlisted) {
+        if self.action_of(&path) == Some(UnreadPathAction::Unlisted) {
             self.report.lacking.push((path, lost));
         }
         Ok(())
     }
 
     /// `None` unless reading the path has failed.
-    fn action_of(&self, path: &[u8]) -> Option<UnreadFate> {
+    fn action_of(&self, path: &[u8]) -> Option<UnreadPathAction> {
         self.current.as_ref()?.failed.get(path).copied()
     }
 
@@ -131,13 +131,13 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
             // A hard link stays only if the entry that it links to was written again too.
             Some(link)
                 if link.meta.kind == EntryKind::HardLink
-                    && self.action_of(&link.link) != Some(UnreadFate::Rewritten) =>
+                    && self.action_of(&link.link) != Some(UnreadPathAction::Rewritten) =>
             {
                 None
             }
             line => line,
         };
-        let planned_action = if line.is_some() { UnreadFate::Rewritten } else { UnreadFate::Unlisted };
+        let planned_action = if line.is_some() { UnreadPathAction::Rewritten } else { UnreadPathAction::Unlisted };
         if let Some(current) = &mut self.current {
             current.failed.insert(path, planned_action);
         }

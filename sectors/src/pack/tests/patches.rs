@@ -7,7 +7,7 @@ use zoneward_base::message::Text;
 
 use super::*;
 use crate::extract::Overwrite;
-use crate::restore::InOrder;
+use crate::restore::SequentialFileReader;
 use crate::tree::extents::{Extents, ExtentsSpill};
 
 const MIB: usize = 1 << 20;
@@ -119,7 +119,7 @@ impl History {
 
     /// Reads the newest version.
     fn read(&self) -> Vec<u8> {
-        joined(InOrder::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20))
+        joined(SequentialFileReader::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20))
     }
 
     /// Reads each version in order, and restores it over the one before.
@@ -127,7 +127,7 @@ impl History {
     fn check(&self, context: &str) {
         let out = tempfile::tempdir().unwrap();
         for (i, (layer, model)) in self.kept.iter().enumerate() {
-            let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
+            let pieces = SequentialFileReader::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
             assert!(joined(pieces) == *model, "{context}: version {i}, in order");
             let report = bring_back(&self.shelf, &[*layer], out.path(), i == 0);
             assert_eq!(report.failed_count, 0, "{context}: {report:?}");
@@ -136,7 +136,7 @@ impl History {
     }
 }
 
-fn joined(pieces: InOrder) -> Vec<u8> {
+fn joined(pieces: SequentialFileReader) -> Vec<u8> {
     pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat()
 }
 
@@ -337,7 +337,7 @@ fn reading_in_order_fetches_no_distant_segment_twice() {
         h.back_up();
     }
     let (distant, (layer, model)) = (Distant::of(&h.shelf), h.kept.last().unwrap());
-    let pieces = InOrder::new(distant.clone(), KEY, h.extents(*layer), 32 << 20);
+    let pieces = SequentialFileReader::new(distant.clone(), KEY, h.extents(*layer), 32 << 20);
     assert!(joined(pieces) == *model);
     for (id, (_, _, bytes)) in &h.shelf.sectors {
         let (reads, segments) =
@@ -423,7 +423,7 @@ fn patches_in_very_many_sectors_are_fetched_once_for_each_long_window() {
     content.resize(ROUND, 0);
     let read = |extents: Vec<Extent>| {
         let (mut len, mut failed) = (0, false);
-        for piece in InOrder::new(Distant::of(&shelf), KEY, extents.into(), 32 << 20) {
+        for piece in SequentialFileReader::new(Distant::of(&shelf), KEY, extents.into(), 32 << 20) {
             assert!(!std::mem::replace(&mut failed, piece.is_err()), "nothing comes after a failure");
             for some in piece.iter().flat_map(|piece| piece.chunks(4096)) {
                 assert!(some == &content[len % ROUND..][..4096], "at {len}");

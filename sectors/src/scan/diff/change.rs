@@ -49,7 +49,7 @@ pub enum FetchedBody {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("changed while it was read")]
-pub struct UnsteadyContent;
+pub struct ChangedDuringRead;
 
 impl std::fmt::Debug for FetchedEntry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

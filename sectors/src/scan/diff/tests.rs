@@ -179,7 +179,7 @@ fn each_field_but_the_inode_shows_a_change_and_a_folder_may_change_its_size_and_
 #[test]
 fn a_file_that_looks_unchanged_is_read_again_if_it_is_marked_in_use_or_in_a_lost_sector() {
     // The stored inode, the file's role in a database, its sector, and whether it is read.
-    let cases = [(1, None, 0, false), (0, None, 0, true), (1, Some(InUse::Database), 0, true), (1, None, 7, true)];
+    let cases = [(1, None, 0, false), (0, None, 0, true), (1, Some(SqliteRole::Database), 0, true), (1, None, 7, true)];
     for (ino, in_use, sector, is_read) in cases {
         let mut stored = entry("a", EntryKind::File);
         let mut seen = ScannedEntry::remote(b"a".to_vec(), Vec::new(), stored.meta);

@@ -27,7 +27,7 @@ use crate::tree::extents::Extents;
 
 /// The role of a file in an SQLite database that may be in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InUse {
+pub enum SqliteRole {
     /// The database itself. Its last commits may be in its log only, so its own size and times prove nothing.
     Database,
     /// Its log. A consistent copy of the database includes the log's changes.
@@ -49,7 +49,7 @@ pub struct ScannedEntry {
     /// The entry of the last backup, if the file is unchanged and [lacks its form](Entry::lacks_form). Only the first
     /// bytes are read then, and the stored content is kept.
     pub formless: Option<Arc<Entry>>,
-    pub in_use: Option<InUse>,
+    pub in_use: Option<SqliteRole>,
     /// Bytes of it that a prefetch has brought into the page cache.
     pub(crate) prefetched: u64,
     dev: u64,
@@ -278,7 +278,7 @@ impl ScannedEntry {
     /// The version that the checkpoint keeps if this entry cannot be read.
     pub fn fallback(&self) -> FallbackEntry {
         // A log was not counted: it goes with its database.
-        let counted = self.meta.kind == EntryKind::File && self.in_use != Some(InUse::Log);
+        let counted = self.meta.kind == EntryKind::File && self.in_use != Some(SqliteRole::Log);
         let lost = if counted && !self.had_base { Some(self.meta.size) } else { None };
         FallbackEntry { lost, line: self.line.clone() }
     }

@@ -1,7 +1,7 @@
 //! A plain copy of an SQLite database in use may lack its last commits, or be corrupt. The scan recognises such a
 //! database by the files beside it: the write-ahead log, the rollback journal and the shared memory.
 //!
-//! The database and its log get an [`InUse`] mark, so that the packer makes a consistent copy. Side files that add
+//! The database and its log get an [`SqliteRole`] mark, so that the packer makes a consistent copy. Side files that add
 //! nothing to their database are skipped. A file is taken for a log only if its first bytes allow that: an ordinary
 //! file with such a name must be stored.
 
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, readlinkat};
 
-use super::{InUse, ScannedEntry};
+use super::{ScannedEntry, SqliteRole};
 use crate::beneath::split;
 use crate::fsx::{self, FileCall, gate};
 use crate::kernel::status;
@@ -51,7 +51,7 @@ impl DirDatabases {
             if !holds_changes {
                 return true;
             }
-            seen.in_use = Some(InUse::Log);
+            seen.in_use = Some(SqliteRole::Log);
             return false;
         }
         if self.owners.binary_search(&name).is_ok() && seen.is_database() {
@@ -79,7 +79,7 @@ impl ScannedEntry {
 
     /// Marks a database as in use when the log beside it holds changes.
     pub(super) fn detect_sqlite_log(&mut self) {
-        self.in_use = if self.log_written().is_some() { Some(InUse::Database) } else { None };
+        self.in_use = if self.log_written().is_some() { Some(SqliteRole::Database) } else { None };
     }
 
     /// When the log beside a database was last written, if there is one that holds changes.

@@ -51,12 +51,12 @@ pub(super) struct DirectoryIncoming {
 }
 
 /// The directories from a sealed sector up to the target's root.
-struct Chain {
+struct AncestorDirs {
     shard: TargetDir,
     above: [TargetDir; 3],
 }
 
-impl Chain {
+impl AncestorDirs {
     /// Makes all names on the way durable. Always all of them: an earlier call may have made a directory and failed
     /// before it was synced.
     fn sync(&self, root: &TargetDir) -> io::Result<()> {
@@ -142,13 +142,13 @@ impl DirectoryIncoming {
     }
 
     /// Opens the directories that the sealed sector goes to, creating missing ones.
-    fn chain(&self, op: Op) -> Result<Chain, TargetError> {
+    fn chain(&self, op: Op) -> Result<AncestorDirs, TargetError> {
         let at = |place: OpSubject, r: io::Result<TargetDir>| r.map_err(|e| TargetError::from_io(op, place, e));
         let zones = at(OpSubject::Zones, self.shared.root.make(ZONES))?;
         let zone = at(OpSubject::Zone(self.alias), zones.make(&self.alias.to_string()))?;
         let sectors = at(OpSubject::Dir(SECTORS, self.alias), zone.make(SECTORS))?;
         let shard = at(OpSubject::Shard(self.copy), sectors.make(&shard(self.copy)))?;
-        Ok(Chain { shard, above: [zones, zone, sectors] })
+        Ok(AncestorDirs { shard, above: [zones, zone, sectors] })
     }
 
     /// Removes our file from incoming, if the name still refers to it.
@@ -160,7 +160,7 @@ impl DirectoryIncoming {
     }
 
     /// True if the sector is sealed already with this length.
-    fn sealed(&self, chain: &Chain, len: u64) -> Result<bool, TargetError> {
+    fn sealed(&self, chain: &AncestorDirs, len: u64) -> Result<bool, TargetError> {
         let what = OpSubject::Sector(self.copy).to_string();
         match chain.shard.file_len(&sector_file(self.copy)).map_err(self.io(Op::Seal))? {
             None => Ok(false),
@@ -188,7 +188,7 @@ impl DirectoryIncoming {
     }
 
     /// Our file becomes the sealed sector.
-    fn place(&self, chain: &Chain, len: u64) -> Result<(), TargetError> {
+    fn place(&self, chain: &AncestorDirs, len: u64) -> Result<(), TargetError> {
         let what = || OpSubject::Incoming(self.copy).to_string();
         if self.failed.load(Ordering::SeqCst) {
             return Err(TargetError::Poisoned { op: Op::Seal, what: what() });

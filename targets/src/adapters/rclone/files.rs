@@ -65,7 +65,7 @@ struct Transfer {
 
 /// How the drive's file compares with a download that has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Length {
+enum DownloadLengthCheck {
     Same,
     Longer,
     /// The drive ended it early without a failure, or rclone no longer knows.
@@ -237,7 +237,7 @@ impl RcloneFiles {
     }
 
     /// Judges a download whose answer has ended. `is_short`: it ended before the length that it promised.
-    fn judge_download(&self, path: &str, is_short: bool) -> Result<Length, RemoteFault> {
+    fn judge_download(&self, path: &str, is_short: bool) -> Result<DownloadLengthCheck, RemoteFault> {
         let deadline = Instant::now() + SILENCE;
         let mut pause = Duration::from_millis(1);
         let mut counted = self.counts(DOWNLOADS)?;
@@ -251,14 +251,14 @@ impl RcloneFiles {
             counted = self.counts(DOWNLOADS)?;
         }
         if counted.errors == 0 {
-            return Ok(if is_short { Length::Doubtful } else { Length::Same });
+            return Ok(if is_short { DownloadLengthCheck::Doubtful } else { DownloadLengthCheck::Same });
         }
         let ended = self.ask("core/transferred", &json!({"group": DOWNLOADS}))?.transferred;
         match ended.iter().flatten().rfind(|transfer| transfer.name == path) {
-            Some(transfer) if transfer.error.contains(OVERRUN) => Ok(Length::Longer),
+            Some(transfer) if transfer.error.contains(OVERRUN) => Ok(DownloadLengthCheck::Longer),
             Some(transfer) if !transfer.error.is_empty() => Err(self.unfetched()),
-            Some(_) if !is_short => Ok(Length::Same),
-            _ => Ok(Length::Doubtful),
+            Some(_) if !is_short => Ok(DownloadLengthCheck::Same),
+            _ => Ok(DownloadLengthCheck::Doubtful),
         }
     }
 
@@ -268,7 +268,7 @@ impl RcloneFiles {
         path: &str,
         offset: u64,
         seen: &[u8],
-        length: Length,
+        length: DownloadLengthCheck,
         sink: PieceSink<'_>,
     ) -> Result<bool, RemoteFault> {
         let failed =
@@ -277,7 +277,7 @@ impl RcloneFiles {
         cat.skip(offset).map_err(failed)?;
         let mut piece = cat.next_piece().map_err(failed)?;
         // rclone prints nothing for a file that is gone, and succeeds.
-        if piece.is_empty() && (offset > 0 || !seen.is_empty() || length == Length::Longer) {
+        if piece.is_empty() && (offset > 0 || !seen.is_empty() || length == DownloadLengthCheck::Longer) {
             return Err(RemoteFault::Changed);
         }
         if offset > 0 && !piece.starts_with(seen) {
@@ -312,7 +312,7 @@ impl RemoteClient for RcloneFiles {
             before.as_ref().map(|it| RemoteVersion { size: it.size, modified: it.modified, changed: it.changed });
         let Some(mut offset) = version.map_or(Some(0), start) else { return Ok(false) };
         if offset > 0 && before.as_ref().is_some_and(|listed| offset >= listed.size) {
-            let is_read = self.read_to_real_end(path, offset, &[], Length::Longer, sink)?;
+            let is_read = self.read_to_real_end(path, offset, &[], DownloadLengthCheck::Longer, sink)?;
             return Ok(is_read && self.version(path, size)? == before);
         }
         let whole = format!("[{}]/{path}", self.url.top());
@@ -345,7 +345,7 @@ impl RemoteClient for RcloneFiles {
             piece.extend_from_slice(&part);
         };
         let is_read = match self.judge_download(path, is_short)? {
-            Length::Same => sink(piece.freeze()),
+            DownloadLengthCheck::Same => sink(piece.freeze()),
             length => self.read_to_real_end(path, offset, &piece, length, sink)?,
         };
         Ok(is_read && self.version(path, size)? == before)

@@ -20,7 +20,7 @@ use super::dialect::BucketRequest;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::ANSWER_LEN_MAX;
-use crate::transfer::net::{HttpAnswer, RequestTimeouts, WireError};
+use crate::transfer::net::{HttpAnswer, RetryPolicy, WireError};
 use crate::transfer::runtime::runtime;
 use crate::url::S3Url;
 
@@ -116,7 +116,7 @@ impl Objects {
         F: Future<Output = Result<T, WireError>> + Send + 'static,
     {
         let (send, answer) = mpsc::sync_channel(1);
-        let work = RequestTimeouts::Short.with(request(self.clone(), key.to_owned()));
+        let work = RetryPolicy::Short.with(request(self.clone(), key.to_owned()));
         let task = runtime().map(|runtime| runtime.spawn(async move { drop(send.send(work.await)) }));
         // Errors reach the log, which has no names of files.
         PendingRequest { op, what: self.client.url().to_owned(), answer, task, stop: self.stop.clone() }

@@ -39,7 +39,7 @@ const SEAL_TIME_MIN: Duration = Duration::from_secs(60);
 const SEAL_RATE_MIN: u64 = 4 << 20;
 
 pub(super) struct ServerIncoming {
-    way: Way,
+    way: UploadContext,
     offset: u64,
     /// The server lets an append wait for those before it.
     overlaps: bool,
@@ -51,7 +51,7 @@ pub(super) struct ServerIncoming {
 
 /// The request context for this sector.
 #[derive(Clone)]
-struct Way {
+struct UploadContext {
     shared: Arc<RemoteServer>,
     path: String,
     what: String,
@@ -87,11 +87,11 @@ struct UploadState {
 struct Append {
     at: u64,
     bytes: Bytes,
-    task: SpawnedTask<Result<Duration, Failed>>,
+    task: SpawnedTask<Result<Duration, AppendFailure>>,
 }
 
 /// Why an append was not acknowledged.
-enum Failed {
+enum AppendFailure {
     /// It may be sent again from the offset that the server holds.
     Broken(TargetError),
     Slow(TargetError),
@@ -121,7 +121,7 @@ impl<T> Drop for SpawnedTask<T> {
     }
 }
 
-impl Way {
+impl UploadContext {
     fn ask(&self, method: Method) -> LinkRequest {
         LinkRequest::new(method, self.path.clone()).field(WRITER, self.writer.clone())
     }
@@ -173,7 +173,7 @@ impl Way {
     }
 
     /// Sends one append once. With `ahead`, the server waits for the appends before it.
-    async fn append(&self, mut at: u64, mut bytes: Bytes, ahead: bool) -> Result<(), Failed> {
+    async fn append(&self, mut at: u64, mut bytes: Bytes, ahead: bool) -> Result<(), AppendFailure> {
         if self.is_slow.load(Ordering::Relaxed) {
             while !bytes.is_empty() {
                 let len = bytes.len().min(SLOW_APPEND_LEN);
@@ -184,42 +184,42 @@ impl Way {
         }
         let begun = Instant::now();
         match self.append_whole(at, bytes, ahead).await {
-            Err(Failed::Broken(e) | Failed::Refused(e)) if begun.elapsed() >= APPEND_PAUSE_MAX => {
+            Err(AppendFailure::Broken(e) | AppendFailure::Refused(e)) if begun.elapsed() >= APPEND_PAUSE_MAX => {
                 self.is_slow.store(true, Ordering::Relaxed);
-                Err(Failed::Broken(e))
+                Err(AppendFailure::Broken(e))
             }
             done => done,
         }
     }
 
-    async fn append_whole(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), Failed> {
+    async fn append_whole(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), AppendFailure> {
         let op = Op::Write;
         let end = at + bytes.len() as u64;
         let ask = self.patch(at, false).once().body(bytes);
         let ask = if ahead { ask.field(AHEAD, "?1") } else { ask };
         Err(match self.link().once(&ask).await {
             Ok(got) if got.status.is_success() => {
-                let now = got.number(op, &self.what, UPLOAD_OFFSET).map_err(Failed::Refused)?;
+                let now = got.number(op, &self.what, UPLOAD_OFFSET).map_err(AppendFailure::Refused)?;
                 if now == end {
                     return Ok(());
                 }
                 let how = t!("it holds {now} bytes after an append to {end}");
-                Failed::Refused(LinkAnswer::misbehaves(op, &self.what, how))
+                AppendFailure::Refused(LinkAnswer::misbehaves(op, &self.what, how))
             }
             Ok(got) => match got.refusal(op, &self.what) {
                 // A restarted server does not know its writers.
-                e @ (TargetError::Poisoned { .. } | TargetError::Busy { .. }) => Failed::Broken(e),
-                e @ TargetError::WrongLength { .. } => Failed::Broken(e),
-                e => Failed::Refused(e),
+                e @ (TargetError::Poisoned { .. } | TargetError::Busy { .. }) => AppendFailure::Broken(e),
+                e @ TargetError::WrongLength { .. } => AppendFailure::Broken(e),
+                e => AppendFailure::Refused(e),
             },
-            Err(e @ LinkError::Broken(_)) => Failed::Broken(e.named(op, &self.what)),
-            Err(e @ LinkError::Slow(_)) => Failed::Slow(e.named(op, &self.what)),
-            Err(e) => Failed::Refused(e.named(op, &self.what)),
+            Err(e @ LinkError::Broken(_)) => AppendFailure::Broken(e.named(op, &self.what)),
+            Err(e @ LinkError::Slow(_)) => AppendFailure::Slow(e.named(op, &self.what)),
+            Err(e) => AppendFailure::Refused(e.named(op, &self.what)),
         })
     }
 
     /// After a failure, sends what the server lacks of the appends that were in flight, one at a time.
-    async fn recover(&self, mut appends: VecDeque<(u64, Bytes)>, mut failed: Failed) -> Result<(), TargetError> {
+    async fn recover(&self, mut appends: VecDeque<(u64, Bytes)>, mut failed: AppendFailure) -> Result<(), TargetError> {
         let op = Op::Write;
         let mut acknowledged = appends.front().map_or(0, |(at, _)| *at);
         let end = appends.back().map_or(0, |(at, bytes)| at + bytes.len() as u64);
@@ -227,12 +227,12 @@ impl Way {
         let mut tries = 0;
         let mut slow = 0;
         loop {
-            slow += u32::from(matches!(failed, Failed::Slow(_)));
+            slow += u32::from(matches!(failed, AppendFailure::Slow(_)));
             let error = match failed {
-                Failed::Refused(e) => return Err(e),
+                AppendFailure::Refused(e) => return Err(e),
                 // One timeout may be the connection; two mean a slow server.
-                Failed::Slow(e) if slow == SLOW_TRIES => return Err(e),
-                Failed::Slow(e) | Failed::Broken(e) => e,
+                AppendFailure::Slow(e) if slow == SLOW_TRIES => return Err(e),
+                AppendFailure::Slow(e) | AppendFailure::Broken(e) => e,
             };
             tokio::time::sleep(TRY_PAUSE * (1 << tries)).await;
             tries += 1;
@@ -277,7 +277,7 @@ impl ServerIncoming {
         epoch: Option<u64>,
         system: bool,
     ) -> Result<Self, TargetError> {
-        let way = Way {
+        let way = UploadContext {
             shared: shared.clone(),
             path: format!("{ROOT}/zones/{alias}/incoming/{copy}"),
             what: format!("incoming sector {copy}"),
@@ -303,7 +303,7 @@ impl ServerIncoming {
         while state.in_flight.len() > keep
             && let Some(oldest) = state.in_flight.front()
         {
-            let sent = oldest.task.wait(timeout).unwrap_or_else(|e| Err(Failed::Refused(named(e))));
+            let sent = oldest.task.wait(timeout).unwrap_or_else(|e| Err(AppendFailure::Refused(named(e))));
             state.quick = sent.as_ref().is_ok_and(|took| *took < self.way.link().timing().request / QUICK_PART);
             if let Ok(took) = &sent {
                 state.cadence.finished(*took);
@@ -396,14 +396,14 @@ impl ServerIncoming {
 
 /// Waits for work that returns target errors.
 fn wait<T: Send + 'static>(
-    way: &Way,
+    way: &UploadContext,
     work: impl Future<Output = Result<T, TargetError>> + Send + 'static,
 ) -> Result<T, TargetError> {
     super::run(async move { Ok(work.await) }).map_err(|e| e.named(Op::Open, &way.what))?
 }
 
 /// Sends keep-alives while the writer has nothing to send. Ends with its writer, or when the server does not know it.
-async fn signs_of_life(way: Way) {
+async fn signs_of_life(way: UploadContext) {
     loop {
         tokio::time::sleep(WRITER_HOLD / 3).await;
         let _ = way.link().once(&way.ask(Method::HEAD)).await;

@@ -16,7 +16,7 @@ use super::Timing;
 use super::pin::{self, UnknownCertificate};
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, LINK_TRIES, LINKS_MAX, TRY_PAUSE};
-use crate::transfer::net::{LastHeard, PacedBody, RequestTimeouts, Watchdog, causes, reasons, wait};
+use crate::transfer::net::{LastHeard, PacedBody, RetryPolicy, Watchdog, causes, reasons, wait};
 use crate::transfer::rate_limit::{Flow, FlowStopped};
 use crate::transfer::runtime::runtime;
 use crate::url::ServerUrl;
@@ -150,7 +150,7 @@ pub(super) fn start<T: Send + 'static>(
 pub(super) fn run<T: Send + 'static>(
     work: impl Future<Output = Result<T, LinkError>> + Send + 'static,
 ) -> Result<T, LinkError> {
-    wait(RequestTimeouts::of(Op::Ask), work).map_err(|e| LinkError::Broken(Text::of(&e)))?
+    wait(RetryPolicy::of(Op::Ask), work).map_err(|e| LinkError::Broken(Text::of(&e)))?
 }
 
 struct Inner {

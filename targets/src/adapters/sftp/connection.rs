@@ -16,7 +16,7 @@ use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{SSH_SESSIONS_MAX, SSH_WINDOW};
 use crate::transfer::error_text::{after_colon, reports_no_space};
-use crate::transfer::net::{Pauses, RequestTimeouts};
+use crate::transfer::net::{Backoff, RetryPolicy};
 use crate::transfer::rate_limit::{Flow, FlowStopped};
 use crate::url::SftpUrl;
 
@@ -35,7 +35,7 @@ pub(super) struct SshConnection {
     /// When the server last could not be reached, and why.
     failed_login: Mutex<Option<(Instant, Text)>>,
     extra: Arc<Mutex<Extra>>,
-    pub pauses: Pauses,
+    pub pauses: Backoff,
 }
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl SshConnection {
         mut work: impl FnMut(&Arc<SftpSession>) -> Result<T, SftpError>,
     ) -> Result<T, TargetError> {
         self.extra.lock().sessions.retain(|s| !s.is_broken() && !s.is_idle_for(EXTRA_IDLE));
-        let mut trial = self.pauses.begin(RequestTimeouts::of(op));
+        let mut trial = self.pauses.begin(RetryPolicy::of(op));
         // A session may have died while it was idle. Then a new one is tried at once.
         let mut at_once = self.main.lock().as_ref().is_some_and(|s| !s.is_broken());
         loop {
@@ -81,7 +81,7 @@ impl SshConnection {
             });
             match done {
                 Err(TargetError::Unreachable { .. }) if std::mem::take(&mut at_once) => {}
-                Err(e @ TargetError::Unreachable { .. }) if trial.timeouts == RequestTimeouts::Long => {
+                Err(e @ TargetError::Unreachable { .. }) if trial.timeouts == RetryPolicy::Long => {
                     self.pauses.block(trial.again(None).ok_or(e)?);
                 }
                 done => return done.inspect(|_| self.pauses.answered()),

@@ -78,7 +78,7 @@ impl SftpUploadState {
 }
 
 /// What a seal found.
-enum Found {
+enum SealOutcome {
     Sealed(Option<u64>),
     SealedBefore(u64),
     Incoming(u64),
@@ -86,7 +86,7 @@ enum Found {
 }
 
 /// The first round trip of a seal.
-struct Asked<'a> {
+struct PendingSealRequests<'a> {
     sealed: SftpAnswer<Option<Attrs>>,
     parents: Parents<'a>,
     unsealed: SftpAnswer<Option<Attrs>>,
@@ -238,11 +238,16 @@ impl SftpIncoming {
         synced
     }
 
-    fn ask<'a>(&self, s: &'a Arc<SftpSession>, state: &mut SftpUploadState, to: &'a str) -> Asked<'a> {
+    fn ask<'a>(&self, s: &'a Arc<SftpSession>, state: &mut SftpUploadState, to: &'a str) -> PendingSealRequests<'a> {
         let sealed = s.stat(to);
         let parents = self.place.parents(s, to);
         let unsealed = s.stat(&self.path);
-        Asked { sealed, parents, unsealed, synced: if state.failed { Ok(Vec::new()) } else { self.sync(s, state) } }
+        PendingSealRequests {
+            sealed,
+            parents,
+            unsealed,
+            synced: if state.failed { Ok(Vec::new()) } else { self.sync(s, state) },
+        }
     }
 
     /// The session that carries all writes in flight, if no other one had any. Its sync may follow them without a wait:
@@ -257,11 +262,11 @@ impl SftpIncoming {
         &self,
         s: &Arc<SftpSession>,
         state: &mut SftpUploadState,
-        asked: Asked<'_>,
+        asked: PendingSealRequests<'_>,
         len: u64,
-    ) -> Result<Found, SftpError> {
+    ) -> Result<SealOutcome, SftpError> {
         let to = self.place.sector(self.which);
-        let Asked { sealed: before, parents, unsealed: early, synced } = asked;
+        let PendingSealRequests { sealed: before, parents, unsealed: early, synced } = asked;
         let durable = self.wait_durable(s, synced);
         parents.make()?;
         // This also finds a seal of our own whose answer was lost.
@@ -269,10 +274,10 @@ impl SftpIncoming {
             if found == len {
                 unless(NO_SUCH_FILE, s.remove(&self.path).wait())?;
             }
-            return Ok(Found::SealedBefore(found));
+            return Ok(SealOutcome::SealedBefore(found));
         }
         if state.failed {
-            return Ok(Found::Poisoned);
+            return Ok(SealOutcome::Poisoned);
         }
         durable?;
         // All writes were acknowledged, so a real file had its length before it was closed.
@@ -281,7 +286,7 @@ impl SftpIncoming {
             _ => file_len(s.stat(&self.path))?.ok_or(SftpError::Status(NO_SUCH_FILE, String::new()))?,
         };
         if written != len {
-            return Ok(Found::Incoming(written));
+            return Ok(SealOutcome::Incoming(written));
         }
         if !gaps::holds(s, &self.path, &state.written[..state.in_doubt])? {
             s.remove(&self.path).wait()?;
@@ -301,7 +306,7 @@ impl SftpIncoming {
             // The server may have looked before it renamed.
             after = file_len(s.stat(&to))?;
         }
-        Ok(Found::Sealed(after))
+        Ok(SealOutcome::Sealed(after))
     }
 }
 
@@ -363,15 +368,15 @@ impl IncomingSector for SftpIncoming {
             self.seal_in(s, &mut state, asked, len)
         });
         match found.map_err(|e| self.place.or_full(e))? {
-            Found::Sealed(Some(found)) | Found::SealedBefore(found) if found == len => Ok(()),
-            Found::Sealed(found) => {
+            SealOutcome::Sealed(Some(found)) | SealOutcome::SealedBefore(found) if found == len => Ok(()),
+            SealOutcome::Sealed(found) => {
                 Err(TargetError::Protocol { op, what, reason: t!("it stored {len} bytes but reports {found:?}") })
             }
-            Found::SealedBefore(found) => {
+            SealOutcome::SealedBefore(found) => {
                 Err(TargetError::WrongLength { op, what: self.which.sector(), expected: len, found })
             }
-            Found::Incoming(found) => Err(TargetError::WrongLength { op, what, expected: len, found }),
-            Found::Poisoned => Err(TargetError::Poisoned { op, what }),
+            SealOutcome::Incoming(found) => Err(TargetError::WrongLength { op, what, expected: len, found }),
+            SealOutcome::Poisoned => Err(TargetError::Poisoned { op, what }),
         }
     }
 

@@ -17,7 +17,7 @@ use super::client::{DavClient, DavEntry};
 use crate::errors::{Op, TargetError};
 use crate::limits::PART_LEN;
 use crate::target::SectorListing;
-use crate::transfer::net::RequestTimeouts;
+use crate::transfer::net::RetryPolicy;
 use crate::transfer::net::object_names::{self, exact};
 use crate::transfer::net::parts::{AssemblyError, PartStore, SectorKey, UploadedPart};
 
@@ -143,7 +143,7 @@ pub(super) async fn remove(client: &DavClient, which: SectorKey) -> Result<(), T
             client.swept.store(sweep_some(client, which.alias, &shard).await.is_ok(), Ordering::Relaxed);
         }
     };
-    RequestTimeouts::Short.with(tidy).await;
+    RetryPolicy::Short.with(tidy).await;
     Ok(())
 }
 

@@ -12,12 +12,12 @@ use crate::limits::{PAUSE_MS, PAUSE_MS_MAX, PAUSE_MS_MOST, TIMEOUT, TRIES};
 use crate::transfer::rate_limit::{Flow, POLL};
 
 tokio::task_local! {
-    static OF_TASK: RequestTimeouts;
+    static OF_TASK: RetryPolicy;
 }
 
 /// The retry policy of a request. It is task-local, because the storage library cannot pass it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestTimeouts {
+pub(crate) enum RetryPolicy {
     /// A few tries, and little time for them: it is not known yet whether the server works at all.
     Opening,
     /// A few tries.
@@ -26,21 +26,21 @@ pub(crate) enum RequestTimeouts {
     Long,
 }
 
-impl RequestTimeouts {
+impl RetryPolicy {
     /// An op's policy.
-    pub fn of(op: Op) -> RequestTimeouts {
+    pub fn of(op: Op) -> RetryPolicy {
         match op {
             Op::Open | Op::Write | Op::Seal | Op::Read | Op::Remove | Op::PutObject | Op::GetObject => {
-                RequestTimeouts::Long
+                RetryPolicy::Long
             }
-            Op::CreateTarget | Op::OpenTarget => RequestTimeouts::Opening,
-            Op::Abandon | Op::Discard | Op::List | Op::Prove | Op::TakeBack | Op::Ask => RequestTimeouts::Short,
+            Op::CreateTarget | Op::OpenTarget => RetryPolicy::Opening,
+            Op::Abandon | Op::Discard | Op::List | Op::Prove | Op::TakeBack | Op::Ask => RetryPolicy::Short,
         }
     }
 
     /// The current task's policy.
-    pub fn now() -> RequestTimeouts {
-        OF_TASK.try_with(|p| *p).unwrap_or(RequestTimeouts::Short)
+    pub fn now() -> RetryPolicy {
+        OF_TASK.try_with(|p| *p).unwrap_or(RetryPolicy::Short)
     }
 
     /// Runs work under this policy.
@@ -51,17 +51,17 @@ impl RequestTimeouts {
 
 /// The backoff between retries to one server.
 #[derive(Default)]
-pub(crate) struct Pauses {
+pub(crate) struct Backoff {
     clock: Clock,
     /// A request used up the longest timeout, and nothing was answered since: later ones need not wait too.
     away: AtomicBool,
 }
 
-impl Pauses {
+impl Backoff {
     /// Starts tracking a new request.
-    pub fn begin(&self, timeouts: RequestTimeouts) -> Trial<'_> {
+    pub fn begin(&self, timeouts: RetryPolicy) -> RetryState<'_> {
         let pause = Duration::from_millis(PAUSE_MS);
-        Trial { all: self, timeouts, tries: 1, since: None, silence: Duration::ZERO, pause }
+        RetryState { all: self, timeouts, tries: 1, since: None, silence: Duration::ZERO, pause }
     }
 
     /// The server is responding again.
@@ -95,9 +95,9 @@ impl Pauses {
 }
 
 /// The retry state of one request.
-pub(crate) struct Trial<'p> {
-    all: &'p Pauses,
-    pub timeouts: RequestTimeouts,
+pub(crate) struct RetryState<'p> {
+    all: &'p Backoff,
+    pub timeouts: RetryPolicy,
     tries: u32,
     /// When it failed first.
     since: Option<Duration>,
@@ -106,7 +106,7 @@ pub(crate) struct Trial<'p> {
     pause: Duration,
 }
 
-impl Trial<'_> {
+impl RetryState<'_> {
     /// Records that the last try timed out after this long. That counts as waiting, and uses up a few tries.
     pub fn was_silent(&mut self, time: Duration) {
         if self.since.is_none() {
@@ -121,7 +121,7 @@ impl Trial<'_> {
         let wait = asked.unwrap_or_default().max(self.pause);
         let now = self.all.clock.now();
         let waits = now.saturating_sub(*self.since.get_or_insert(now)) + self.silence + wait;
-        let patient = self.timeouts == RequestTimeouts::Long && !self.all.away.load(Ordering::Relaxed);
+        let patient = self.timeouts == RetryPolicy::Long && !self.all.away.load(Ordering::Relaxed);
         let enough = match patient {
             true => waits > TIMEOUT,
             false => self.tries >= TRIES || wait > Duration::from_millis(PAUSE_MS_MAX),

@@ -18,7 +18,7 @@ use reqwest::Url;
 use zoneward_base::message::{Text, messages};
 
 use super::body::PacedBody;
-use super::retry_policy::{Pauses, RequestTimeouts};
+use super::retry_policy::{Backoff, RetryPolicy};
 use super::watchdog::{LastHeard, Watchdog};
 use crate::adapters::rclone::Rclone;
 use crate::credentials::Credentials;
@@ -116,7 +116,7 @@ pub(crate) struct Wire {
     url: String,
     sent: AtomicU64,
     received: AtomicU64,
-    pauses: Pauses,
+    pauses: Backoff,
     heard: LastHeard,
     secrets: Vec<String>,
     /// Time for all tries of a request that opens the target.
@@ -277,7 +277,7 @@ impl Wire {
         let received = AtomicU64::new(0);
         let secrets = SECRETS.iter().filter_map(|name| Some(credentials?.get(name)?.to_owned())).collect();
         let url = what.to_owned();
-        let pauses = Pauses::default();
+        let pauses = Backoff::default();
         Ok(Self {
             client,
             rclone: None,
@@ -313,7 +313,7 @@ impl Wire {
     /// Like [`Self::ask`], but the status `doubted` gets only a few tries: the caller knows a lasting cause of it.
     pub async fn ask_doubting(&self, ask: &WireRequest, doubted: Option<StatusCode>) -> Result<HttpAnswer, WireError> {
         let all_tries = self.try_often(ask, doubted);
-        if RequestTimeouts::now() != RequestTimeouts::Opening {
+        if RetryPolicy::now() != RetryPolicy::Opening {
             return Flow::current().run(Box::pin(all_tries)).await?;
         }
         tokio::time::timeout(self.open_time, all_tries).await.unwrap_or(Err(WireError::TimedOut(self.open_time)))
@@ -321,7 +321,7 @@ impl Wire {
 
     async fn try_often(&self, ask: &WireRequest, doubted: Option<StatusCode>) -> Result<HttpAnswer, WireError> {
         let mut doubts = 0;
-        let mut trial = self.pauses.begin(RequestTimeouts::now());
+        let mut trial = self.pauses.begin(RetryPolicy::now());
         loop {
             let failed = match self.ask_once(ask).await {
                 Ok(answer) => {

@@ -14,7 +14,7 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::parts::{AssemblyError, PartStore, SectorKey, UploadNote, UploadedPart, discard};
 use super::upload_pacing::Cadence;
-use super::{BufferPool, RequestTimeouts, SectorHold, wait};
+use super::{BufferPool, RetryPolicy, SectorHold, wait};
 use crate::errors::{Op, TargetError};
 use crate::limits::{PART_LEN, PARTS_OPEN_MAX, SECTOR_LEN_MAX};
 use crate::target::IncomingSector;
@@ -22,13 +22,13 @@ use crate::transfer::rate_limit::{Flow, TransferDirection};
 use crate::transfer::runtime::runtime;
 
 /// A part that is being filled.
-struct Filling {
+struct PartBuffer {
     buf: Vec<u8>,
     /// The filled ranges, in order. They do not touch.
     filled: Vec<(usize, usize)>,
 }
 
-impl Filling {
+impl PartBuffer {
     fn new(start: Vec<u8>) -> Self {
         let filled = if start.is_empty() { Vec::new() } else { vec![(0, start.len())] };
         Self { buf: start, filled }
@@ -69,7 +69,7 @@ impl Filling {
 
 #[derive(Default)]
 struct WriterState {
-    open: BTreeMap<u64, Filling>,
+    open: BTreeMap<u64, PartBuffer>,
     sent: BTreeMap<u64, UploadedPart>,
     buffers: BufferPool,
     in_flight: usize,
@@ -144,8 +144,8 @@ impl MultipartWriter {
         let held = SectorHold::take(store.url(), alias, copy).ok_or_else(busy)?;
         let shared = PartUpload { store, which, state: Mutex::default(), moved: Condvar::new() };
         let store = shared.store.clone();
-        let state = wait(RequestTimeouts::of(op), async move { find(&*store, which, start).await })
-            .map_err(shared.io(op))??;
+        let state =
+            wait(RetryPolicy::of(op), async move { find(&*store, which, start).await }).map_err(shared.io(op))??;
         let offset = state.end;
         let shared = Arc::new(PartUpload { state: Mutex::new(state), ..shared });
         Ok(Self { shared, start, offset, _held: held })
@@ -166,7 +166,7 @@ impl MultipartWriter {
         let spawned = runtime().map(|runtime| {
             runtime.spawn(Flow::inherit(async move {
                 tokio::time::sleep_until(start.into()).await;
-                let sent = RequestTimeouts::Long.with(task.store.put_part(task.which, &upload, index, bytes)).await;
+                let sent = RetryPolicy::Long.with(task.store.put_part(task.which, &upload, index, bytes)).await;
                 let mut state = task.lock();
                 state.in_flight -= 1;
                 state.cadence.finished(start.elapsed());
@@ -197,7 +197,7 @@ impl MultipartWriter {
         }
         let store = self.shared.store.clone();
         let which = self.shared.which;
-        let begun = wait(RequestTimeouts::Long, async move {
+        let begun = wait(RetryPolicy::Long, async move {
             let upload = store.begin(which).await?;
             let noted = UploadNote::new(Some(upload.clone())).write(&*store, Op::Write, which).await;
             if noted.is_err() {
@@ -232,7 +232,7 @@ impl MultipartWriter {
                     );
                     return Err(self.shared.io(Op::Write)(e));
                 }
-                let filling = state.open.entry(index).or_insert_with(|| Filling::new(state.buffers.take()));
+                let filling = state.open.entry(index).or_insert_with(|| PartBuffer::new(state.buffers.take()));
                 filling.write(inside as usize, now);
                 if filling.whole() == Some(PART_LEN as usize)
                     && let Some(part) = state.open.remove(&index)
@@ -331,7 +331,7 @@ async fn find(store: &dyn PartStore, which: SectorKey, start: WriterStart) -> Re
     state.end = next * PART_LEN;
     if note.tail_at == state.end && !note.tail.is_empty() && (note.tail.len() as u64) < PART_LEN {
         state.end += note.tail.len() as u64;
-        state.open.insert(next, Filling::new(note.tail));
+        state.open.insert(next, PartBuffer::new(note.tail));
     }
     Ok(state)
 }
@@ -366,8 +366,7 @@ impl IncomingSector for MultipartWriter {
         let which = self.shared.which;
         let sealed = if self.start == WriterStart::Resume {
             let store = store.clone();
-            wait(RequestTimeouts::Long, async move { store.sealed_len(op, which).await })
-                .map_err(self.shared.io(op))??
+            wait(RetryPolicy::Long, async move { store.sealed_len(op, which).await }).map_err(self.shared.io(op))??
         } else {
             None
         };
@@ -411,12 +410,12 @@ impl IncomingSector for MultipartWriter {
             }
             Ok(())
         };
-        let sealed: Result<(), AssemblyError> = wait(RequestTimeouts::Long, task).map_err(self.shared.io(op))?;
+        let sealed: Result<(), AssemblyError> = wait(RetryPolicy::Long, task).map_err(self.shared.io(op))?;
         let never = sealed.as_ref().is_err_and(|e| e.never);
         if never {
             // Nobody should resume them.
             let store = self.shared.store.clone();
-            let _ = wait(RequestTimeouts::Short, async move { discard(store, op, which).await });
+            let _ = wait(RetryPolicy::Short, async move { discard(store, op, which).await });
         }
         self.shared.lock().done = never || sealed.is_ok();
         sealed.map_err(|e| e.why)
@@ -426,7 +425,7 @@ impl IncomingSector for MultipartWriter {
         let store = self.shared.store.clone();
         let which = self.shared.which;
         self.settle().done = true;
-        let done = wait(RequestTimeouts::Short, async move { discard(store, Op::Abandon, which).await });
+        let done = wait(RetryPolicy::Short, async move { discard(store, Op::Abandon, which).await });
         done.map_err(self.shared.io(Op::Abandon))?
     }
 }
@@ -448,7 +447,7 @@ impl Drop for MultipartWriter {
         let store = self.shared.store.clone();
         let which = self.shared.which;
         // The process may be about to end.
-        let _ = wait(RequestTimeouts::Short, async move { note.write(&*store, Op::Write, which).await });
+        let _ = wait(RetryPolicy::Short, async move { note.write(&*store, Op::Write, which).await });
     }
 }
 
@@ -458,7 +457,7 @@ mod tests {
 
     #[test]
     fn a_part_tracks_its_filled_ranges() {
-        let mut f = Filling::new(Vec::new());
+        let mut f = PartBuffer::new(Vec::new());
         assert_eq!(f.whole(), Some(0));
         f.write(10, b"abc");
         assert_eq!((f.whole(), f.filled.len()), (None, 1));

@@ -6,7 +6,7 @@ use http::{HeaderMap, Method};
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use super::*;
-use crate::transfer::net::{RequestTimeouts, Wire, WireRequest, wait};
+use crate::transfer::net::{RetryPolicy, Wire, WireRequest, wait};
 use crate::{ExistingTargetPolicy, Target, Url};
 
 /// A limit on both directions that a test can change. Zero is none.
@@ -75,7 +75,7 @@ fn a_request_in_flight_follows_a_new_limit_and_its_connection_closes_after_a_sto
     let wire = Wire::new(None, "s3+http://x", |_, answer| Ok(answer)).unwrap();
     let ask =
         WireRequest { method: Method::PUT, url, headers: HeaderMap::new(), body: vec![0; LEN].into(), answer_max: 0 };
-    let sent = flow.enter(|| wait(RequestTimeouts::Long, async move { wire.ask(&ask).await.map(drop) })).unwrap();
+    let sent = flow.enter(|| wait(RetryPolicy::Long, async move { wire.ask(&ask).await.map(drop) })).unwrap();
     assert_eq!(sent.unwrap_err().to_string(), FlowStopped.to_string());
     assert!(flow.was_cut() && server.join().unwrap() < LEN / 2);
 }

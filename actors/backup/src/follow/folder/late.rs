@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use zoneward_sectors::scan::diff::EntryChange;
-use zoneward_sectors::scan::walk::InUse;
+use zoneward_sectors::scan::walk::SqliteRole;
 use zoneward_sources::partial_survey::ScanScope;
 use zoneward_sources::ready::SourceVerdict;
 use zoneward_zone::follow_status::LOOK_EVERY;
@@ -70,7 +70,7 @@ impl LateFiles {
         self.files.retain(|path, _| !scope.holds(path));
         changes.retain(|change| {
             if let EntryChange::Put(log) = change
-                && log.in_use == Some(InUse::Log)
+                && log.in_use == Some(SqliteRole::Log)
             {
                 // A log's name is that of its database, a dash and a suffix.
                 let Some(database) = log.path.rsplitn(2, |b| *b == b'-').nth(1) else { return true };

@@ -20,7 +20,7 @@ use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::path_display::show_path;
-use zoneward_sectors::scan::state_dirs::{HomeFinder, KEYS, MARKS};
+use zoneward_sectors::scan::state_dirs::{KEYS, MARKS, StateDirFinder};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent};
 use zoneward_sectors::tree::extents::Extents;
 use zoneward_sources::kinds::database::log_archive::layout::LogLayout;
@@ -35,7 +35,7 @@ use super::{Checker, DamagedFile};
 
 /// The most damaged files that a report names.
 const FILES_MAX: usize = 1000;
-/// Bytes of the parts that one sweep has open. Only their paths and [`Facts`] stay in memory.
+/// Bytes of the parts that one sweep has open. Only their paths and [`EntryFacts`] stay in memory.
 const SWEEP_LEN_MAX: u64 = 256 << 20;
 /// An open layer counts as at least this many of those bytes.
 const LAYER_LEN_MIN: u64 = 4096;
@@ -132,7 +132,7 @@ impl Checker<'_> {
 }
 
 /// The part of an entry that a check needs.
-struct Facts {
+struct EntryFacts {
     /// If it is damaged: whether other copies hold it intact.
     other_copy: Option<bool>,
     has_links: bool,
@@ -169,7 +169,7 @@ struct ChainBatch<'a, 'z> {
 #[derive(Default)]
 struct Seen {
     broken: BTreeSet<usize>,
-    homes: BTreeMap<usize, HomeFinder>,
+    homes: BTreeMap<usize, StateDirFinder>,
     /// Damaged files with hard links, which are equally damaged: their chains, and `other_copy`.
     holders: HashMap<Vec<u8>, Vec<(Range<usize>, bool)>>,
     /// The last damaged path beyond [`FILES_MAX`] that other copies hold intact, and the last that none does. The
@@ -186,9 +186,14 @@ struct DatabaseFile {
 }
 
 impl SweepVisitor for ChainBatch<'_, '_> {
-    type Facts = Facts;
+    type EntryFacts = EntryFacts;
 
-    fn read(&mut self, id: LayerId, part: usize, into: &mut PrefixCompressedLines<Facts>) -> Result<bool, ZoneError> {
+    fn read(
+        &mut self,
+        id: LayerId,
+        part: usize,
+        into: &mut PrefixCompressedLines<EntryFacts>,
+    ) -> Result<bool, ZoneError> {
         self.fail_if_stopped()?;
         let catalogs = self.checker.zone.catalogs(self.checker.opener);
         let layer = catalogs.state.layers.get(&id).ok_or(CatalogsError::UnknownLayer(id))?;
@@ -207,7 +212,7 @@ impl SweepVisitor for ChainBatch<'_, '_> {
         Ok(true)
     }
 
-    fn entry(&mut self, path: &[u8], facts: &Facts, chains: &[usize]) {
+    fn entry(&mut self, path: &[u8], facts: &EntryFacts, chains: &[usize]) {
         let span = chains[0]..chains[chains.len() - 1] + 1;
         self.checker.report.entries += chains.len() as u64;
         self.look_for_keys(path, chains);
@@ -250,14 +255,14 @@ impl ChainBatch<'_, '_> {
         if self.checker.progress.stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(()) }
     }
 
-    fn facts_of(&self, entry: &Entry) -> Result<Facts, CatalogError> {
+    fn facts_of(&self, entry: &Entry) -> Result<EntryFacts, CatalogError> {
         let mut rare = RareFacts { outside: outside(&entry.extents, self.ends)?, ..RareFacts::default() };
         match entry.meta.kind {
             EntryKind::HardLink if !self.checker.reach.is_empty() => rare.holder = Some(entry.link.clone()),
             EntryKind::File if self.database.is_some() => rare.len = Some(entry.meta.size),
             _ => {}
         }
-        Ok(Facts {
+        Ok(EntryFacts {
             other_copy: reached(&entry.extents, &self.checker.reach)?,
             has_links: entry.meta.nlink > 1,
             rare: if rare == RareFacts::default() { None } else { Some(Box::new(rare)) },

@@ -3,7 +3,7 @@ use std::path::Path;
 use serde_json::{from_value, json};
 use zoneward_base::message::Text;
 use zoneward_model::records::{Checkpoint, Source, Task, TaskState};
-use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::continuous::RecoveryPointBase;
 use zoneward_model::sources::journals::{JournalRecord, RunRecord};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::journal::RecoveryPoint;
@@ -34,7 +34,8 @@ fn zone_with_base(dir: &Path) -> Zone {
     };
     let zone = init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap();
     let mut task = Task::new(SOURCE, TaskState::Done, Vec::new(), 1000);
-    task.base = Some(Box::new(MomentBase { id: BASE, node: zone.node(), read_ms: 1000, log: None, taken: None }));
+    task.base =
+        Some(Box::new(RecoveryPointBase { id: BASE, node: zone.node(), read_ms: 1000, log: None, taken: None }));
     let record = json!({
         "id": BASE, "seq": 1, "kind": "full", "state": "published", "node": zone.node(),
         "started_ms": 1000, "tasks": [],

@@ -8,7 +8,7 @@ use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 
 use super::{
-    Candidate, CorruptedFile, Earlier, FILES_MIN, FileHarm, HistoryPoint, RansomwareDamage, RansomwareInquiry,
+    Candidate, CorruptedFile, FILES_MIN, FileHarm, HistoryPoint, PreviousVersion, RansomwareDamage, RansomwareInquiry,
     could_be_missed, hash, is_scratch,
 };
 
@@ -39,7 +39,7 @@ impl Candidate {
     }
 }
 
-impl Earlier {
+impl PreviousVersion {
     /// The old name must have vanished at most one backup before the new one appeared.
     fn went_in_time_for(&self, candidate: &Candidate, now: HistoryPoint) -> bool {
         self.gone.unwrap_or(now).shown_by() + 1 >= candidate.came(now)
@@ -83,8 +83,15 @@ impl RansomwareInquiry {
     }
 
     /// Records a corrupted file. It counts towards an alarm only if the case `is_clear`.
-    fn add(&mut self, earlier: Earlier, remains: Option<Vec<u8>>, harm: FileHarm, is_clear: bool, now: HistoryPoint) {
-        let Earlier { entry: good, version, stored_at: good_at, ended, is_doubtful, .. } = earlier;
+    fn add(
+        &mut self,
+        earlier: PreviousVersion,
+        remains: Option<Vec<u8>>,
+        harm: FileHarm,
+        is_clear: bool,
+        now: HistoryPoint,
+    ) {
+        let PreviousVersion { entry: good, version, stored_at: good_at, ended, is_doubtful, .. } = earlier;
         let is_evidence = is_clear && version.is_sound() && !is_scratch(&good.path);
         self.ruin.files.push(CorruptedFile {
             good,
@@ -98,7 +105,7 @@ impl RansomwareInquiry {
     }
 
     /// Judges a candidate that had an earlier version under the same name.
-    fn judge_in_place(&mut self, path: Vec<u8>, candidate: &Candidate, earlier: Earlier, now: HistoryPoint) {
+    fn judge_in_place(&mut self, path: Vec<u8>, candidate: &Candidate, earlier: PreviousVersion, now: HistoryPoint) {
         if candidate.version.size == 0 {
             if could_be_missed(&path) {
                 // Python's package marker is often empty. A single-file source has no path.
@@ -121,14 +128,14 @@ impl RansomwareInquiry {
         &mut self,
         path: &[u8],
         candidate: &Candidate,
-        own: Option<&Earlier>,
+        own: Option<&PreviousVersion>,
         now: HistoryPoint,
     ) -> bool {
-        let is_gone_in_time = |earlier: &Earlier| {
+        let is_gone_in_time = |earlier: &PreviousVersion| {
             let is_its_past = own.is_none_or(|own| own.gone.is_some() || earlier.has_become(own, now));
             is_its_past && !self.ruin.is_present(&earlier.entry.path) && earlier.went_in_time_for(candidate, now)
         };
-        let mut found: Option<&Earlier> = None;
+        let mut found: Option<&PreviousVersion> = None;
         for earlier in shorter_paths(path).filter_map(|shorter| self.earlier.get(shorter)) {
             match found {
                 None if is_gone_in_time(earlier) => found = Some(earlier),

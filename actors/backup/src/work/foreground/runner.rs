@@ -17,7 +17,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::log::chain;
 
 use super::{SettleReport, describe, is_fault_of_target, run_within};
-use crate::copies::target_capacity::{self, Refused};
+use crate::copies::target_capacity::{self, CapacityRefusals};
 use crate::packing::plan_source::SurveyedSources;
 use crate::repack::readers;
 use crate::work::copy_yield::CopyYield;
@@ -36,7 +36,7 @@ pub(super) struct Runner<'a> {
     given_up: BTreeSet<Work>,
     /// The limits that the targets report, and the sectors that cannot be read.
     reported: TargetCapacities,
-    refused: Refused,
+    refused: CapacityRefusals,
     /// The first error of each target that refused a sector.
     refusals: BTreeMap<TargetId, Text>,
     give_way: CopyYield,
@@ -52,7 +52,7 @@ impl<'a> Runner<'a> {
             away: zone.unreachable().iter().map(|u| u.target).collect(),
             given_up: BTreeSet::new(),
             reported: target_capacity::reported(zone),
-            refused: Refused::default(),
+            refused: CapacityRefusals::default(),
             refusals: BTreeMap::new(),
             give_way: CopyYield::default(),
             report: SettleReport::default(),

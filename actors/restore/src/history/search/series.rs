@@ -15,7 +15,7 @@ use crate::tree::{Branch, PlacedSource, branches};
 const MATCHES_MAX: usize = if cfg!(test) { 8 } else { 50_000 };
 
 /// The sources of a branch, and their matches if those are known.
-struct Searched<T> {
+struct BranchMatches<T> {
     sources: Vec<HeldSource>,
     matches: Option<Vec<T>>,
 }
@@ -26,7 +26,7 @@ fn is_carried(before: Option<&Task>, now: &Task) -> bool {
     now.state == TaskState::Carried && before.content == now.content
 }
 
-impl<T> Searched<T> {
+impl<T> BranchMatches<T> {
     /// Advances to a checkpoint with the same sources. True if a layer is no longer used.
     fn advance(&mut self, before: &Checkpoint, now: &Checkpoint) -> bool {
         let is_nested = self.sources.len() > 1;
@@ -57,7 +57,7 @@ impl HistorySearch<'_> {
         mut tell: impl FnMut(u64, &T),
     ) -> Result<(), ZoneError> {
         let state = self.history.state();
-        let mut all: Vec<Searched<T>> = Vec::new();
+        let mut all: Vec<BranchMatches<T>> = Vec::new();
         let mut last = None;
         let mut failure = None;
         for checkpoint in checkpoints.into_iter().filter_map(|id| state.checkpoints.get(&id)) {
@@ -81,7 +81,7 @@ impl HistorySearch<'_> {
         branches(self.history.state(), checkpoint.id, sources.into_iter().map(PlacedSource::by_name).collect())
     }
 
-    fn advance<T>(&self, all: &mut Vec<Searched<T>>, before: Option<&Checkpoint>, now: &Checkpoint) {
+    fn advance<T>(&self, all: &mut Vec<BranchMatches<T>>, before: Option<&Checkpoint>, now: &Checkpoint) {
         let known = || all.iter().flat_map(|searched| &searched.sources);
         let filled = || now.tasks.iter().filter(|task| !task.layers.is_empty());
         let goes_on =
@@ -96,7 +96,7 @@ impl HistorySearch<'_> {
             }
             _ => {
                 let unknown =
-                    |branch: &Branch| Searched { sources: branch.sources().cloned().collect(), matches: None };
+                    |branch: &Branch| BranchMatches { sources: branch.sources().cloned().collect(), matches: None };
                 *all = self.branches_of(now, self.history.surviving(now.id)).iter().map(unknown).collect();
                 drops_layer = true;
             }
@@ -108,7 +108,7 @@ impl HistorySearch<'_> {
 
     fn report_branch<T>(
         &self,
-        searched: &mut Searched<T>,
+        searched: &mut BranchMatches<T>,
         checkpoint: &Checkpoint,
         share: usize,
         shape: &impl Fn(HistoryItem) -> T,

@@ -295,7 +295,7 @@ fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was
     };
     // Root may move it as it is, so the way that others need is gone by hand.
     let move_d = |intent_log: &mut RollbackLog, effects: &mut SwapEffects<'_>| {
-        let sides = Sides::open(&intent_log.swaps[0])?;
+        let sides = SwapDirs::open(&intent_log.swaps[0])?;
         assert!(is_closed(sides.fd(SwapSide::Place), c"closed") && !is_closed(sides.fd(SwapSide::Place), c"a"));
         carry_closed(intent_log, 0, &sides, c"closed", (SwapSide::Place, SwapSide::Old), effects)
     };

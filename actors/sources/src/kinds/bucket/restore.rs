@@ -10,7 +10,7 @@ use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::extract::{DisplacedEntry, Overwrite};
 use zoneward_sectors::ids::{LayerId, RestoreId, SourceId};
-use zoneward_sectors::restore::{InOrder, RestoreProgress, RestoreReport};
+use zoneward_sectors::restore::{RestoreProgress, RestoreReport, SequentialFileReader};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, path_cmp};
 use zoneward_sectors::tree::extents::Extents;
 use zoneward_targets::TargetError;
@@ -205,11 +205,13 @@ impl BucketRestoreRun<'_> {
     }
 
     fn read(&self, extents: Extents) -> impl Read + '_ {
-        JoinedReader::new(InOrder::new(self.opener.clone(), self.fingerprint_key, extents, BATCH_LEN).map(|piece| {
-            let piece = piece?;
-            self.progress.bytes.fetch_add(piece.len() as u64, Ordering::Relaxed);
-            Ok(Cursor::new(piece))
-        }))
+        JoinedReader::new(SequentialFileReader::new(self.opener.clone(), self.fingerprint_key, extents, BATCH_LEN).map(
+            |piece| {
+                let piece = piece?;
+                self.progress.bytes.fetch_add(piece.len() as u64, Ordering::Relaxed);
+                Ok(Cursor::new(piece))
+            },
+        ))
     }
 
     /// `None` for a single object, and if any is damaged. Then each is read separately.

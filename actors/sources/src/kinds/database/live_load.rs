@@ -12,7 +12,7 @@ use zoneward_zone::errors::WorkloadError;
 
 use super::load::{DatabasePart, LiveServer, LoadErrors, LoadReport, has_tables, into_server};
 use super::log_archive::replay::ReplayFlaw;
-use super::private_copy::PrivateCopy;
+use super::private_copy::TestInstance;
 use super::server::DatabaseServer;
 use super::stored::StoredDump;
 use super::{Result, Tables, unfinished};
@@ -56,7 +56,7 @@ fn load_live(
         return Err(WorkloadError::Exists(part.new_name.into()));
     }
     let scratch = Scratch::new(stored.node)?;
-    let copy = PrivateCopy::temporary(stored, &scratch, LoadErrors::Skip, stop)?;
+    let copy = TestInstance::temporary(stored, &scratch, LoadErrors::Skip, stop)?;
     if let Some(flaw) = copy.replayed.flaws.iter().find(|flaw| spoils(flaw, part)) {
         return Err(WorkloadError::Failed(flaw.why.clone()));
     }

@@ -22,7 +22,7 @@ use zoneward_zone::errors::WorkloadError;
 use self::mark::LogPosition;
 use self::replay::{Replay, ReplayReport};
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, ToolCall, ToolSite};
+use super::site::{TestInstanceDir, ToolCall, ToolSite};
 use super::{DatabaseAbout, Result, address_of, engine_of};
 use crate::kinds::database::log_archive::log_buffer::LogBuffer;
 use crate::kinds::shared::server_address::ServerAddress;
@@ -112,10 +112,11 @@ pub(super) trait EngineLog: Sync {
     }
 
     /// Like [`Engine::set_up`](super::DatabaseEngine::set_up). Either this or `replay_into` replays the log.
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ToolCall>;
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, replay: &Replay<'_>) -> Result<ToolCall>;
 
     /// Finishes a replay in the instance, which is running by now.
-    fn replay_into(&self, copy: &DatabaseServer, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ReplayReport>;
+    fn replay_into(&self, copy: &DatabaseServer, folder: &TestInstanceDir, replay: &Replay<'_>)
+    -> Result<ReplayReport>;
 }
 
 pub(super) struct ReceiverOrder<'a> {

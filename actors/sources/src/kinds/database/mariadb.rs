@@ -26,7 +26,7 @@ use self::filter::DumpFilter;
 use self::rename::Rename;
 use super::load::{DatabaseLoad, LoadErrors, bad_name};
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, ToolCall, ToolSite};
+use super::site::{TestInstanceDir, ToolCall, ToolSite};
 use super::stored::StoredDump;
 use super::{DatabaseAbout, DatabaseEngine, DatabaseInfo, Result, SETTINGS, ServerDefaults, Tables, quoted, some};
 use crate::facts::SourceFacts;
@@ -242,7 +242,7 @@ impl DatabaseEngine for Mariadb {
         Ok(all)
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, stored: &StoredDump) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, stored: &StoredDump) -> Result<ToolCall> {
         let case = stored.about.facts.get(CASE).map(|value| format!("--{CASE}={value}"));
         let own = |call: ToolCall| {
             call.args(["--no-defaults", &format!("--datadir={}", folder.data), &format!("--tmpdir={}", folder.top)])

@@ -14,7 +14,7 @@ use self::document_counts::DocumentCounter;
 use self::prelude::Prelude;
 use super::load::{DatabaseLoad, LoadErrors, bad_name};
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, ToolCall, ToolSite};
+use super::site::{TestInstanceDir, ToolCall, ToolSite};
 use super::stored::StoredDump;
 use super::{DatabaseAbout, DatabaseEngine, DatabaseInfo, Result, ServerDefaults, Tables};
 use crate::facts::SourceFacts;
@@ -136,7 +136,7 @@ impl DatabaseEngine for Mongodb {
         Ok(vec![DumpMember::file(ARCHIVE, move || Ok(CheckedStream::new(dump.output()?, is_whole)))])
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, _: &StoredDump) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, _: &StoredDump) -> Result<ToolCall> {
         let paths = ["--dbpath", &folder.data, "--bind_ip", &folder.socket, "--unixSocketPrefix", &folder.top];
         // Documents with an expiry would vanish from an old backup at once.
         Ok(site

@@ -18,7 +18,7 @@ use zoneward_zone::errors::WorkloadError;
 use self::archive::ArchiveEdits;
 use super::load::{DatabaseLoad, LoadErrors};
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, ToolCall, ToolSite};
+use super::site::{TestInstanceDir, ToolCall, ToolSite};
 use super::stored::StoredDump;
 use super::{DatabaseAbout, DatabaseEngine, DatabaseInfo, Result, SETTINGS, ServerDefaults, Tables, quoted};
 use crate::facts::SourceFacts;
@@ -133,7 +133,7 @@ fn has_cron(database: &DatabaseInfo) -> bool {
 }
 
 /// Has the server's program run a test instance.
-fn serve(postgres: ToolCall, folder: &CopyFolder, about: &DatabaseAbout) -> ToolCall {
+fn serve(postgres: ToolCall, folder: &TestInstanceDir, about: &DatabaseAbout) -> ToolCall {
     let libraries = about.facts.get("libraries").map(|names| format!("shared_preload_libraries={names}"));
     // The extension can be made only in the database that this setting names.
     let cron = about.databases.iter().find(|(_, database)| has_cron(database));
@@ -302,7 +302,7 @@ impl DatabaseEngine for Postgres {
         Ok(all)
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, stored: &StoredDump) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, stored: &StoredDump) -> Result<ToolCall> {
         let about = &stored.about;
         let data = ["-D", &folder.data];
         let fact = |name: &str, option: &str| about.facts.get(name).map(|value| format!("{option}={value}"));

@@ -19,7 +19,7 @@ use super::load::{LoadErrors, into_server};
 use super::log_archive::ADMIN;
 use super::log_archive::replay::{Replay, ReplayReport};
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, SystemAccount, TETHER, ToolSite};
+use super::site::{SystemAccount, TETHER, TestInstanceDir, ToolSite};
 use super::stored::StoredDump;
 use super::{Result, back_off, some};
 use crate::kinds::docker::client;
@@ -42,16 +42,16 @@ const NOT_OWN: &str =
 const LOOK: Duration = Duration::from_millis(100);
 
 /// A running test instance. Dropping it stops the server cleanly.
-pub struct PrivateCopy {
+pub struct TestInstance {
     pub(super) server: DatabaseServer,
     pub warnings: Vec<Text>,
     pub(super) replayed: ReplayReport,
-    folder: CopyFolder,
+    folder: TestInstanceDir,
     process: Option<Tool>,
     container: Option<Tool>,
 }
 
-impl PrivateCopy {
+impl TestInstance {
     /// Starts an instance that the user keeps, in a new or empty folder. After a failure the folder is as it was. A
     /// backup can hold programs, so only one that `is_own` runs under the account of this node's live servers.
     pub fn start(stored: &StoredDump, dir: &Path, is_own: bool, stop: &Arc<AtomicBool>) -> Result<Self> {
@@ -97,7 +97,7 @@ impl PrivateCopy {
         fs::set_permissions(top, Permissions::from_mode(0o700))
             .and_then(|()| std::os::unix::fs::lchown(top, account.map(|a| a.uid), account.map(|a| a.gid)))
             .map_err(WorkloadError::at(top.as_ref()))?;
-        let folder = CopyFolder {
+        let folder = TestInstanceDir {
             top: top.into(),
             data: format!("{top}/data"),
             socket: format!("{top}/{}", defaults.socket_name),
@@ -294,7 +294,7 @@ fn user_for(
     }
 }
 
-impl Drop for PrivateCopy {
+impl Drop for TestInstance {
     fn drop(&mut self) {
         for tool in [self.process.take(), self.container.take()].into_iter().flatten() {
             dropped("stop a test instance", tool.close_input().text());

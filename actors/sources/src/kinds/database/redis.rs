@@ -10,9 +10,9 @@ use crc_fast::{CrcAlgorithm, Digest};
 use zoneward_zone::errors::WorkloadError;
 
 use super::load::{DatabaseLoad, bad_name};
-use super::private_copy::PrivateCopy;
+use super::private_copy::TestInstance;
 use super::server::DatabaseServer;
-use super::site::{CopyFolder, ToolCall, ToolSite};
+use super::site::{TestInstanceDir, ToolCall, ToolSite};
 use super::stored::StoredDump;
 use super::{DatabaseAbout, DatabaseEngine, DatabaseInfo, Result, SETTINGS, ServerDefaults, Tables};
 use crate::facts::SourceFacts;
@@ -270,7 +270,7 @@ impl DatabaseEngine for Redis {
         Ok(all)
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, stored: &StoredDump) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, stored: &StoredDump) -> Result<ToolCall> {
         // Newer versions of the two cannot read each other's files.
         let server =
             site.find(&[if stored.about.version.starts_with("valkey") { "valkey-server" } else { "redis-server" }])?;
@@ -304,7 +304,7 @@ impl DatabaseEngine for Redis {
             }
         }
         let scratch = Scratch::new(load.stored.node)?;
-        let copy = PrivateCopy::temporary(load.stored, &scratch, load.errors, &load.server.site.timeouts.stop)?;
+        let copy = TestInstance::temporary(load.stored, &scratch, load.errors, &load.server.site.timeouts.stop)?;
         let from = client(&copy.server)?.arg("-e");
         for unwanted in keyspaces(&copy.server)?.keys().filter(|name| !load.names.contains_key(name.as_str())) {
             from.clone().args(["-n", unwanted, "flushdb"]).text()?;

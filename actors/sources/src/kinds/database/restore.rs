@@ -11,7 +11,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::live_load::into_source;
 use super::load::{DatabasePart, LiveServer, LoadErrors, LoadReport};
-use super::private_copy::PrivateCopy;
+use super::private_copy::TestInstance;
 use super::stored::StoredDump;
 use crate::kinds::shared::scratch::Scratch;
 use crate::kinds::shared::tool::WaitLimits;
@@ -67,25 +67,25 @@ fn wanted_part<'a>(
     Ok(None)
 }
 
-pub(crate) fn start(workload_restore: &WorkloadRestore<'_>, dir: &Path) -> Result<PrivateCopy, WorkloadRestoreError> {
+pub(crate) fn start(workload_restore: &WorkloadRestore<'_>, dir: &Path) -> Result<TestInstance, WorkloadRestoreError> {
     start_with(workload_restore, |stored| {
-        PrivateCopy::start(stored, dir, workload_restore.is_own(), &workload_restore.progress.stop)
+        TestInstance::start(stored, dir, workload_restore.is_own(), &workload_restore.progress.stop)
     })
 }
 
 pub(crate) fn start_temporary(
     workload_restore: &WorkloadRestore<'_>,
     scratch: &Scratch,
-) -> Result<PrivateCopy, WorkloadRestoreError> {
+) -> Result<TestInstance, WorkloadRestoreError> {
     start_with(workload_restore, |stored| {
-        PrivateCopy::temporary(stored, scratch, LoadErrors::Skip, &workload_restore.progress.stop)
+        TestInstance::temporary(stored, scratch, LoadErrors::Skip, &workload_restore.progress.stop)
     })
 }
 
 fn start_with(
     workload_restore: &WorkloadRestore<'_>,
-    start: impl FnOnce(&StoredDump) -> Result<PrivateCopy, WorkloadError>,
-) -> Result<PrivateCopy, WorkloadRestoreError> {
+    start: impl FnOnce(&StoredDump) -> Result<TestInstance, WorkloadError>,
+) -> Result<TestInstance, WorkloadRestoreError> {
     if !workload_restore.inside().is_empty() {
         return Err(NOT_STARTABLE);
     }
@@ -112,7 +112,7 @@ fn test_with_space(drill: &DrillRequest<'_>, stored: &StoredDump, len_min: u64) 
     let (tested, danger) = scratch.watched(&drill.timeouts.stop, |stop| -> Result<usize, WorkloadError> {
         let timeouts = WaitLimits { silence: drill.timeouts.silence, stop: stop.clone() };
         let drill = DrillRequest { read: drill.read.clone(), timeouts, ..*drill };
-        let copy = PrivateCopy::temporary(stored, &scratch, LoadErrors::Fail, stop)?;
+        let copy = TestInstance::temporary(stored, &scratch, LoadErrors::Fail, stop)?;
         let tables = copy.check_tables(stored)?;
         if let Some(own_test) = drill.own_test(copy.socket().as_ref(), None) {
             own_test?;

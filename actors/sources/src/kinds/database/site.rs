@@ -40,7 +40,7 @@ impl SystemAccount {
     }
 }
 
-pub(super) struct CopyFolder {
+pub(super) struct TestInstanceDir {
     pub top: String,
     pub data: String,
     pub socket: String,

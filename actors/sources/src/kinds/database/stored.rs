@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde::de::DeserializeOwned;
 use zoneward_model::records::{Checkpoint, Source};
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::restore::InOrder;
+use zoneward_sectors::restore::SequentialFileReader;
 use zoneward_sectors::tree::extents::{Extents, ExtentsBuilder};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
@@ -129,7 +129,7 @@ impl StoredDump {
     }
 
     fn content(&self, extents: Extents) -> ContentStream {
-        let pieces = InOrder::new(self.opener.clone(), self.key, extents, AHEAD_LEN);
+        let pieces = SequentialFileReader::new(self.opener.clone(), self.key, extents, AHEAD_LEN);
         let read = self.read.clone();
         Box::new(JoinedReader::new(pieces.map(move |piece| {
             let piece = piece?;

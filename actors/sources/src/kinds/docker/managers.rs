@@ -73,9 +73,9 @@ impl Client {
 }
 
 /// The commands that wait for containers now, as those of a service unit do.
-pub(super) struct Managers(Vec<Client>);
+pub(super) struct AttachedClients(Vec<Client>);
 
-impl Managers {
+impl AttachedClients {
     pub fn here() -> Self {
         let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         Self(processes.filter_map(|process| Client::of(&process.path())).collect())
@@ -107,8 +107,8 @@ pub(super) mod tests {
         serde_json::from_value(all).unwrap()
     }
 
-    pub fn none() -> Managers {
-        Managers(Vec::new())
+    pub fn none() -> AttachedClients {
+        AttachedClients(Vec::new())
     }
 
     #[test]
@@ -127,7 +127,7 @@ pub(super) mod tests {
             ("docker start plain", "/", ""),
         ] {
             let client = Client { words: line.split(' ').map(Into::into).collect(), folder: Some(folder.into()) };
-            let managers = Managers(vec![client]);
+            let managers = AttachedClients(vec![client]);
             assert_eq!(
                 String::from_iter(all.iter().filter(|c| !managers.let_stop(c)).map(Container::name)),
                 held,

@@ -8,7 +8,7 @@ use serde_json::Value;
 use zoneward_sectors::fsx;
 
 use super::client::{Container, PROJECT};
-use super::managers::{Managers, is_own};
+use super::managers::{AttachedClients, is_own};
 
 const SERVICE: &str = "com.docker.compose.service";
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
@@ -56,7 +56,7 @@ fn services_needed(container: &Container) -> Vec<(String, bool)> {
 }
 
 /// Whether a container survives a stop, and so do all that share its namespaces. Those end with it.
-fn survives(container: &Container, all: &[Container], managers: &Managers, depth: usize) -> bool {
+fn survives(container: &Container, all: &[Container], managers: &AttachedClients, depth: usize) -> bool {
     let mut borrowers = all.iter().filter(|other| other.state.running && other.borrows_from(container));
     depth <= all.len()
         && container.is_active()
@@ -66,7 +66,7 @@ fn survives(container: &Container, all: &[Container], managers: &Managers, depth
 }
 
 /// The waves that quiesce the `writers`, in the order in which they start.
-pub(super) fn waves(writers: &[Container], all: &[Container], managers: &Managers) -> Vec<ContainerGroup> {
+pub(super) fn waves(writers: &[Container], all: &[Container], managers: &AttachedClients) -> Vec<ContainerGroup> {
     let held = Vec::from_iter(writers.iter().filter(|c| c.is_active() && !is_own(c)));
     let (mut stopped, paused): (Vec<_>, Vec<_>) = held.into_iter().partition(|c| survives(c, all, managers, 0));
     let is_among = |some: &[&Container], one: &Container| some.iter().any(|c| c.id == one.id);

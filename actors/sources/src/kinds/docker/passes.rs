@@ -23,7 +23,7 @@ use zoneward_zone::mounts::probe::is_read;
 use zoneward_zone::util::log::chain;
 
 use super::client::{self, Container};
-use super::managers::Managers;
+use super::managers::AttachedClients;
 use super::pause::ContainerPause;
 use super::project::{FOLDER, Project, ProjectRoot, goes_on};
 use super::sizes::RootSizes;
@@ -170,7 +170,7 @@ impl Passes {
 
     /// Whether one of these writers runs or has run, though it should be stopped.
     fn has_any_run(&self, now: &[Container]) -> bool {
-        let managers = Managers::here();
+        let managers = AttachedClients::here();
         let is_as_before = |c: &Container| {
             self.project.writers.iter().any(|w| w.id == c.id && w.state.started_at == c.state.started_at)
         };

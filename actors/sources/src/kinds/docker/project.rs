@@ -11,7 +11,7 @@ use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_zone::errors::WorkloadError;
 
 use super::client::{self, Container, DockerVolume, PROJECT, SERVICE};
-use super::managers::{Managers, is_own};
+use super::managers::{AttachedClients, is_own};
 use super::order::{self, ContainerGroup, place_in};
 use super::referenced_files::{self, Mention};
 use super::variables::Variables;
@@ -157,7 +157,7 @@ impl Project {
 
     pub fn plan(&mut self, all: &[Container]) {
         self.writers = self.writers_among(all.to_vec());
-        self.waves = order::waves(&self.writers, all, &Managers::here());
+        self.waves = order::waves(&self.writers, all, &AttachedClients::here());
     }
 
     pub fn pauses(&self, container: &Container) -> bool {

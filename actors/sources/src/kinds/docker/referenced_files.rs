@@ -34,7 +34,7 @@ pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path, variables: &Variables) 
         let Some(status) = file.metadata().ok().filter(|status| status.is_file()) else { continue };
         let bytes = fsx::read_limited(&file, FILE_LEN_MAX).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
-        let needs = Needs::of(&text);
+        let needs = ReferencedPaths::of(&text);
         let mut needed = BTreeSet::new();
         let mut variables = variables.clone();
         // An included project has variables of its own.
@@ -115,7 +115,7 @@ fn alternatives(base: &Path, typed: &str) -> Vec<PathBuf> {
 
 /// The paths in a Compose file, as they are written.
 #[derive(Default)]
-struct Needs {
+struct ReferencedPaths {
     /// The folders that images are built from.
     contexts: Vec<String>,
     /// Each with its context first, to which its path is relative.
@@ -123,7 +123,7 @@ struct Needs {
     paths: Vec<String>,
 }
 
-impl Needs {
+impl ReferencedPaths {
     fn of(text: &str) -> Self {
         let mut needs = Self::default();
         let Ok(file) = serde_saphyr::from_str::<Value>(text) else {

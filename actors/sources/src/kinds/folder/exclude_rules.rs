@@ -23,7 +23,7 @@ use zoneward_zone::mounts::Mount;
 use zoneward_zone::mounts::probe::{is_read, silent_in};
 
 use super::pattern_sizes::ExcludeMeter;
-use super::unknown_paths::LostPlace;
+use super::unknown_paths::UnknownPath;
 use crate::excludes::own::{self, is_own, only_looks_so};
 use crate::excludes::restricted::{self, RestrictedPaths};
 use crate::excludes::{fits, left_out, patterns_of};
@@ -50,7 +50,7 @@ pub struct FolderRules {
     /// The node's state directory, where it is in the source.
     home: Option<Vec<u8>>,
     /// Paths whose last version is kept.
-    lost: Arc<Vec<LostPlace>>,
+    lost: Arc<Vec<UnknownPath>>,
     one_file_system: bool,
     /// The source is an old backup that is being imported. Its own path is only a name.
     pub(super) is_import: bool,
@@ -141,7 +141,7 @@ impl FolderRules {
     }
 
     /// Also keeps the last version of these paths.
-    pub(super) fn keeping(self, mut lost: Vec<LostPlace>) -> Self {
+    pub(super) fn keeping(self, mut lost: Vec<UnknownPath>) -> Self {
         lost.retain(|place| !self.restricted.iter().any(|top| is_at_or_below(&place.path, top)));
         Self { lost: Arc::new(lost), ..self }
     }
@@ -156,7 +156,7 @@ impl FolderRules {
             .collect()
     }
 
-    pub(super) fn lost(&self) -> &[LostPlace] {
+    pub(super) fn lost(&self) -> &[UnknownPath] {
         &self.lost
     }
 

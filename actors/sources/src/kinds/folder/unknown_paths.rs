@@ -26,7 +26,7 @@ fn say_so(zone: &Zone, source: &Source) -> Text {
 
 /// A path whose state is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LostPlace {
+pub struct UnknownPath {
     /// Inside the source.
     pub path: Vec<u8>,
     pub why: Text,
@@ -40,7 +40,7 @@ pub fn lost_in(
     source: &Source,
     live: &Path,
     left_out: &ExcludeFilter,
-) -> Result<Vec<LostPlace>, ZoneError> {
+) -> Result<Vec<UnknownPath>, ZoneError> {
     let mut all = mounts_in(zone, source, live, left_out)?;
     all.extend(sources_in(zone, source, live, left_out));
     all.sort_by(|a, b| a.path.cmp(&b.path));
@@ -50,7 +50,12 @@ pub fn lost_in(
 
 /// Former mount points that held files. A disk that leaves an empty folder is reported by the refusal; a folder that is
 /// gone too was created for the mount alone.
-fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Result<Vec<LostPlace>, ZoneError> {
+fn mounts_in(
+    zone: &Zone,
+    source: &Source,
+    live: &Path,
+    left_out: &ExcludeFilter,
+) -> Result<Vec<UnknownPath>, ZoneError> {
     let known = as_led(zone.state(), zone.node(), source);
     let Some(was) = known.grounds.get(&zone.node()).filter(|was| !was.below.is_empty()) else { return Ok(Vec::new()) };
     let now = mounts_of_path(live, source.one_file_system)?;
@@ -67,7 +72,7 @@ fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter
     let lost = lost.into_iter().filter(|mount| stored.contains(&mount.path));
     let why = || t!("nothing is mounted there now: {}", say_so(zone, source));
     Ok(lost
-        .map(|mount| LostPlace { path: mount.path.clone().into(), why: why(), mount: Some(mount.clone()) })
+        .map(|mount| UnknownPath { path: mount.path.clone().into(), why: why(), mount: Some(mount.clone()) })
         .collect())
 }
 
@@ -100,7 +105,7 @@ pub(super) fn stored_in(zone: &Zone, source: &Source, mut folders: BTreeSet<Stri
 }
 
 /// Other sources of this node that are in it, held files, and would be refused now.
-fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Vec<LostPlace> {
+fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Vec<UnknownPath> {
     let state = zone.state();
     let me = zone.node();
     let others = state.sources.values().filter(|s| s.id != source.id && state.can_read(me, s));
@@ -110,7 +115,7 @@ fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilte
         let place = follow_on(&mut shares, &place_of(state, me, other).ok()?).ok()?.path;
         let path = place.strip_prefix(live).ok().filter(|p| !p.as_os_str().is_empty())?;
         let is_seen = is_read(live, &place, &|inside| left_out(inside, true));
-        (is_seen && is_odd(zone, other, &place)).then(|| LostPlace {
+        (is_seen && is_odd(zone, other, &place)).then(|| UnknownPath {
             path: path.as_os_str().as_bytes().to_vec(),
             why: t!(
                 "the source {} is no longer the same as before: {}",

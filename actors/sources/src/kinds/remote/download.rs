@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::ransomware::content_profile::{ContentKind, ContentProfile};
-use zoneward_sectors::scan::diff::UnsteadyContent;
+use zoneward_sectors::scan::diff::ChangedDuringRead;
 use zoneward_sectors::scan::walk::ScannedEntry;
 use zoneward_targets::remote::{ItemKind, ReadBookmark, RemoteFault, RemoteVersion};
 
@@ -245,7 +245,7 @@ impl Read for RemoteDownload {
                     self.all.line.give_back(std::mem::replace(&mut self.piece, Cursor::new(piece)).into_inner())
                 }
                 RemotePiece::End { is_steady: true } => return Ok(0),
-                RemotePiece::End { is_steady: false } => return Err(io::Error::other(UnsteadyContent)),
+                RemotePiece::End { is_steady: false } => return Err(io::Error::other(ChangedDuringRead)),
             }
         }
     }

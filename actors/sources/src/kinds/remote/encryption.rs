@@ -7,7 +7,7 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_targets::Credentials;
 use zoneward_targets::remote::{ENCRYPTION, ENCRYPTION_REQUIRED, RemoteAddress};
-use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::home::{StateDirError, files, io_at};
 
 use super::connections::RemoteConnections;
 
@@ -22,7 +22,11 @@ fn marker(home: &Path, address: &RemoteAddress) -> Option<PathBuf> {
 }
 
 /// The credentials for a login. They require encryption of a server that has encrypted, unless they say otherwise.
-pub(super) fn requiring(home: &Path, address: &RemoteAddress, given: Credentials) -> Result<Credentials, HomeError> {
+pub(super) fn requiring(
+    home: &Path,
+    address: &RemoteAddress,
+    given: Credentials,
+) -> Result<Credentials, StateDirError> {
     match marker(home, address) {
         Some(path) if path.try_exists().map_err(io_at("look for", &path))? => {
             Ok(given.or(&Credentials::of([(ENCRYPTION, ENCRYPTION_REQUIRED)])))
@@ -32,7 +36,7 @@ pub(super) fn requiring(home: &Path, address: &RemoteAddress, given: Credentials
 }
 
 /// Remembers a server if it encrypts. A login that fails is for the caller's next request to report.
-pub(super) fn remember(home: &Path, address: &RemoteAddress, line: &RemoteConnections) -> Result<(), HomeError> {
+pub(super) fn remember(home: &Path, address: &RemoteAddress, line: &RemoteConnections) -> Result<(), StateDirError> {
     let Some(path) = marker(home, address) else { return Ok(()) };
     if path.exists() {
         return Ok(());

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, SourceId};
-use zoneward_zone::home::{HomeError, HomeFile, files, io_at};
+use zoneward_zone::home::{HomeFile, StateDirError, files, io_at};
 
 use super::containers::{Containers, file_id};
 use super::listing::SavedListing;
@@ -52,7 +52,7 @@ impl RemoteLedger {
         Self::file(folder).load_if_readable().unwrap_or_default()
     }
 
-    pub fn store(&self, folder: &Path) -> Result<(), HomeError> {
+    pub fn store(&self, folder: &Path) -> Result<(), StateDirError> {
         Self::file(folder).store(self)
     }
 
@@ -87,7 +87,7 @@ pub fn stuck_files(home: &Path) -> Vec<(SourceId, Unfinished)> {
 }
 
 /// Deletes the folders of sources that were removed, or moved to another node.
-pub(super) fn remove_unused(here: ReadingDevice<'_>) -> Result<(), HomeError> {
+pub(super) fn remove_unused(here: ReadingDevice<'_>) -> Result<(), StateDirError> {
     for id in sources(here.home).map_err(io_at("list", &files::FETCHING.path(here.home)))? {
         if !here.state.sources.get(&id).is_some_and(|source| source.is_on(here.node)) {
             let folder = folder_of(here.home, id);

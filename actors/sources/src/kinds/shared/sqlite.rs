@@ -167,7 +167,7 @@ impl SqliteCopier {
             return Ok(copy);
         }
         // This lock blocks no program that uses a WAL. One that exits meanwhile leaves its WAL in place.
-        let _held = Held::take(file, stop)?;
+        let _held = SharedLock::take(file, stop)?;
         if !has(seen, WAL)? {
             // SQLite would make a log. As long as there is none, no program has written.
             let copy = self.nameless_file()?;
@@ -302,9 +302,9 @@ fn keeps_log(file: &File) -> io::Result<bool> {
 }
 
 /// A shared lock on the entire database.
-struct Held<'a>(&'a File);
+struct SharedLock<'a>(&'a File);
 
-impl<'a> Held<'a> {
+impl<'a> SharedLock<'a> {
     fn take(file: &'a File, stop: &AtomicBool) -> Result<Self, SqliteCopyError> {
         patiently(stop, || match fcntl_lock(file, FlockOperation::NonBlockingLockShared) {
             Ok(()) => Ok(()),
@@ -316,7 +316,7 @@ impl<'a> Held<'a> {
     }
 }
 
-impl Drop for Held<'_> {
+impl Drop for SharedLock<'_> {
     fn drop(&mut self) {
         // If this fails, closing the file releases the lock.
         let _ = fcntl_lock(self.0, FlockOperation::NonBlockingUnlock);

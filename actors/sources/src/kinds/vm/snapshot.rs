@@ -48,7 +48,7 @@ const CHANGES: &str = "zoneward-changes";
 const RESERVE_MIN: u64 = 64 << 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-struct Part {
+struct DiskSnapshot {
     image: String,
     len: u64,
     /// The live block node.
@@ -67,7 +67,12 @@ fn mark_of(entry: &Entry) -> Option<(String, u32)> {
     Some((bitmap.into(), age.parse().ok()?))
 }
 
-fn parts(monitor: &mut Monitor, source: SourceId, machine: &Machine, before: &PreviousEntries) -> Result<Vec<Part>> {
+fn parts(
+    monitor: &mut Monitor,
+    source: SourceId,
+    machine: &Machine,
+    before: &PreviousEntries,
+) -> Result<Vec<DiskSnapshot>> {
     let blocks = monitor.list("query-block")?;
     let mut all = Vec::new();
     for disk in &machine.disks {
@@ -87,7 +92,14 @@ fn parts(monitor: &mut Monitor, source: SourceId, machine: &Machine, before: &Pr
             .filter(|entry| entry.meta.size == len && !is_copied && !is_shared)
             .and_then(mark_of);
         let id = format!("{}{:.18}", prefix(source), SourceId::random().to_string());
-        all.push(Part { image: disk.image(), len, node: text(&medium["node-name"]).into(), id, former, is_copied });
+        all.push(DiskSnapshot {
+            image: disk.image(),
+            len,
+            node: text(&medium["node-name"]).into(),
+            id,
+            former,
+            is_copied,
+        });
     }
     Ok(all)
 }
@@ -145,7 +157,7 @@ pub(super) fn take(
         _ => begin()?,
     }
     moment.watch_space(source)?;
-    for Part { image, len, id, former, is_copied, .. } in parts {
+    for DiskSnapshot { image, len, id, former, is_copied, .. } in parts {
         if is_copied {
             opened.images.push(Image::new(image, len, Some(Box::new(moment.copy(&id, backup)?))));
             continue;
@@ -170,17 +182,17 @@ pub(super) fn take(
     Ok(opened)
 }
 
-fn actions(parts: &[Part]) -> Vec<Value> {
+fn actions(parts: &[DiskSnapshot]) -> Vec<Value> {
     let action = |kind: &str, data: Value| json!({"type": kind, "data": data});
     // The jobs come first: each blocks its disk's writes until the transaction ends.
-    let job = |Part { node, id, is_copied, .. }: &Part| {
+    let job = |DiskSnapshot { node, id, is_copied, .. }: &DiskSnapshot| {
         // A finished copy waits as `pending`. A failed one is removed.
         let sync = if *is_copied { "full" } else { "none" };
         let data = json!({"job-id": id, "device": node, "target": id, "sync": sync, "auto-finalize": !is_copied});
         action("blockdev-backup", data)
     };
     let mut all: Vec<Value> = parts.iter().map(job).collect();
-    for Part { node, id, former, .. } in parts.iter().filter(|part| !part.is_copied) {
+    for DiskSnapshot { node, id, former, .. } in parts.iter().filter(|part| !part.is_copied) {
         all.push(action("block-dirty-bitmap-add", json!({"node": node, "name": id, "granularity": GRANULARITY})));
         // The former bitmap goes on recording, in case this backup fails.
         if let Some((bitmap, _)) = former {
@@ -267,7 +279,7 @@ fn no_room(folder: &Path) -> WorkloadError {
 }
 
 impl MachineSnapshot {
-    fn prepare(backup: &VmBackup, mut monitor: Monitor, parts: &[Part]) -> Result<Self> {
+    fn prepare(backup: &VmBackup, mut monitor: Monitor, parts: &[DiskSnapshot]) -> Result<Self> {
         let (folder, _scratch) = match libvirts_folder(&mut monitor)? {
             Some(folder) => (folder, None),
             None => {
@@ -310,7 +322,7 @@ impl MachineSnapshot {
     }
 
     /// Gives QEMU a scratch file. The file is unlinked at once, so its space is freed when QEMU closes it.
-    fn add_scratch(&self, part: &Part, timeouts: &WaitLimits) -> Result<File> {
+    fn add_scratch(&self, part: &DiskSnapshot, timeouts: &WaitLimits) -> Result<File> {
         let path = self.folder.join(&part.id);
         let file =
             File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(WorkloadError::at(&path))?;

@@ -2,7 +2,7 @@ mod lost;
 
 use zoneward_model::commands::Command;
 use zoneward_model::commands::apply::apply;
-use zoneward_model::planning::backup_queue::DeviceFitness;
+use zoneward_model::planning::backup_queue::NodeReadiness;
 use zoneward_model::records::policy::DailyWindow;
 use zoneward_model::records::{CheckpointKind, CopyState, LayerPart, RefusedSource};
 use zoneward_sectors::ids::{CopyId, Digest, LayerId, TargetId, ZoneAlias};
@@ -262,9 +262,9 @@ fn a_device_that_can_do_nothing_keeps_no_later_schedule_from_its_time() {
     let begins = |nodes: &BTreeMap<NodeId, MachineLoad>| due(&state, DAY + HOUR, nodes).map(|d| d.name);
     assert_eq!(begins(&idle()).as_deref(), Some("a"));
     let able =
-        backup_queue::able(&idle(), &|id| if id == n(2) { DeviceFitness::NoTarget } else { DeviceFitness::Able });
+        backup_queue::able(&idle(), &|id| if id == n(2) { NodeReadiness::NoTarget } else { NodeReadiness::Able });
     assert_eq!(begins(&able).as_deref(), Some("daily"));
-    assert_eq!(begins(&backup_queue::able(&idle(), &|_| DeviceFitness::NoTarget)), None);
+    assert_eq!(begins(&backup_queue::able(&idle(), &|_| NodeReadiness::NoTarget)), None);
 }
 
 #[test]

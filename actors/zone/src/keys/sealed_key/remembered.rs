@@ -11,7 +11,7 @@ use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use super::{KEY_LEN_MAX, OwnKeyFile, hash_of, is_of_owner, shown};
 use crate::Zone;
 use crate::home::files::TARGET_KEYS;
-use crate::home::{HomeError, HomeFile, LoadError, StateDir, io_at};
+use crate::home::{HomeFile, LoadError, StateDir, StateDirError, io_at};
 
 const FILES_MAX: usize = 8;
 // Escaping may double a key file.
@@ -24,7 +24,7 @@ fn file(home: &StateDir) -> HomeFile<Vec<String>> {
 }
 
 /// The remembered files. Most state directories have none. One damaged file makes all of them an error.
-pub(super) fn remembered(home: &StateDir) -> Result<Vec<Vec<u8>>, HomeError> {
+pub(super) fn remembered(home: &StateDir) -> Result<Vec<Vec<u8>>, StateDirError> {
     let is_whole = |text: &String| OwnerKeyFile::from_bytes(text.as_bytes()).is_ok();
     match file(home).load().map(Option::unwrap_or_default) {
         Ok(files) if files.iter().all(is_whole) => Ok(files.into_iter().map(String::into_bytes).collect()),
@@ -45,7 +45,7 @@ pub(super) fn remembered_if_whole(home: &StateDir) -> Vec<Vec<u8>> {
 
 /// Stores the owner's key files that the targets have and this state directory lacks. Those that the state records come
 /// first.
-pub fn remember(zone: &Zone) -> Result<(), HomeError> {
+pub fn remember(zone: &Zone) -> Result<(), StateDirError> {
     let own_forms = OwnKeyFile::read(&zone.home, zone.state()).map(|own| own.forms).unwrap_or_default();
     let is_recorded = |hash| zone.state().targets.values().any(|target| target.owner_key_hash == Some(hash));
     let mut files = shown(zone);
@@ -58,6 +58,6 @@ pub fn remember(zone: &Zone) -> Result<(), HomeError> {
     file(&zone.home).store(&files)
 }
 
-pub(super) fn forget(home: &StateDir) -> Result<(), HomeError> {
+pub(super) fn forget(home: &StateDir) -> Result<(), StateDirError> {
     file(home).remove()
 }

@@ -8,7 +8,7 @@ use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 
 use crate::home::files::FORMER_KEYS;
-use crate::home::{HomeError, HomeFile, StateDir};
+use crate::home::{HomeFile, StateDir, StateDirError};
 
 const FORMER_MAX: usize = 256;
 
@@ -18,7 +18,7 @@ pub(super) fn former(home: &StateDir) -> Vec<Digest> {
 }
 
 /// Notes that the owner replaced these key files, with and without their passphrase.
-pub fn retire(home: &StateDir, files: &[Vec<u8>]) -> Result<(), HomeError> {
+pub fn retire(home: &StateDir, files: &[Vec<u8>]) -> Result<(), StateDirError> {
     let by_words = files.iter().filter_map(|bytes| OwnerKeyFile::from_bytes(bytes).ok());
     let by_words: Vec<Vec<u8>> = by_words.map(|file| file.without_passphrase().to_bytes()).collect();
     let mut all = former(home);

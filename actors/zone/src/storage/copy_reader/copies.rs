@@ -94,7 +94,7 @@ struct CopyProblems {
 }
 
 /// A fallback copy.
-enum Spare {
+enum FallbackCopy {
     Open(Arc<SectorRecords>),
     /// It could not be opened at this time.
     Failed(Instant),
@@ -105,7 +105,7 @@ pub(super) struct SectorCopies {
     timeouts: HashMap<TargetId, Arc<CircuitBreaker>>,
     pub context: OpenerContext,
     state: State,
-    spare: Mutex<HashMap<CopyId, Spare>>,
+    spare: Mutex<HashMap<CopyId, FallbackCopy>>,
     troubles: Mutex<CopyProblems>,
     pub read_bytes: Arc<AtomicU64>,
 }
@@ -320,17 +320,17 @@ impl SectorCopies {
     /// The cached records of a fallback copy. `None` during the retry delay after a failure.
     fn spare(&self, copy: &KnownCopy) -> Option<Result<Arc<SectorRecords>, SectorReadError>> {
         match self.spare.lock().get(&copy.id) {
-            Some(Spare::Open(records)) => return Some(Ok(records.clone())),
-            Some(Spare::Failed(at)) if at.elapsed() < RETRY_AFTER => return None,
+            Some(FallbackCopy::Open(records)) => return Some(Ok(records.clone())),
+            Some(FallbackCopy::Failed(at)) if at.elapsed() < RETRY_AFTER => return None,
             _ => {}
         }
         // Without the lock: a slow target holds up only those who need it.
         let opened = self.records(copy, AskPolicy::AfterPause).map(Arc::new);
         let spare = match &opened {
-            Ok(records) => Spare::Open(records.clone()),
+            Ok(records) => FallbackCopy::Open(records.clone()),
             // The target's circuit breaker decides when to retry.
             Err(_) if self.is_silent(copy) => return Some(opened),
-            Err(_) => Spare::Failed(Instant::now()),
+            Err(_) => FallbackCopy::Failed(Instant::now()),
         };
         let mut spares = self.spare.lock();
         if spares.len() >= OPEN_MAX {
@@ -341,7 +341,7 @@ impl SectorCopies {
     }
 
     fn others(self: &Arc<Self>, sector: SectorId, copy: &KnownCopy) -> Arc<dyn OtherCopies> {
-        Arc::new(Others { copies: self.clone(), sector, own: copy.id })
+        Arc::new(FallbackReader { copies: self.clone(), sector, own: copy.id })
     }
 
     /// Opens a sector from the first copy that opens, or else pieces it together from the intact parts of all copies.
@@ -439,13 +439,13 @@ impl SectorCopies {
 }
 
 /// The fallback for a reader of the copy `own`.
-struct Others {
+struct FallbackReader {
     copies: Arc<SectorCopies>,
     sector: SectorId,
     own: CopyId,
 }
 
-impl OtherCopies for Others {
+impl OtherCopies for FallbackReader {
     fn instead(&self, failed: SectorReadError, read: &mut ReadRecords<'_>) -> Result<(), SectorReadError> {
         let all = self.copies.in_order(self.sector);
         if let Some(own) = all.iter().find(|copy| copy.id == self.own) {

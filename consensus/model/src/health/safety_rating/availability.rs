@@ -17,7 +17,7 @@ use super::{
 use crate::records::{MemberState, Source, State};
 
 pub fn level<'a>(state: &'a State, seen: &'a Observations, content: &'a ZoneContent<'a>, now_ms: u64) -> Level {
-    let now = Now { state, seen, content, alive: alive(state, seen, now_ms), now_ms };
+    let now = AvailabilityView { state, seen, content, alive: alive(state, seen, now_ms), now_ms };
     let mut found = now.of_nodes();
     found.extend(now.of_targets());
     found.extend(now.of_sources());
@@ -42,7 +42,7 @@ fn alive(state: &State, seen: &Observations, now_ms: u64) -> BTreeSet<NodeId> {
 }
 
 /// The zone as the asking node sees it now.
-struct Now<'a> {
+struct AvailabilityView<'a> {
     state: &'a State,
     seen: &'a Observations,
     content: &'a ZoneContent<'a>,
@@ -64,7 +64,7 @@ impl Votes {
     }
 }
 
-impl Now<'_> {
+impl AvailabilityView<'_> {
     fn votes(&self) -> Votes {
         let alone: BTreeSet<NodeId> = [self.seen.me].into();
         let voters = match &self.seen.cluster {

@@ -27,7 +27,7 @@ pub fn level<'a>(
     sources: &[&Source],
     now_ms: u64,
 ) -> Level {
-    let world = World::of(state, seen, content, now_ms);
+    let world = LossSimulation::of(state, seen, content, now_ms);
     let mut found = world.of_zone();
     for source in sources {
         if let Some(finding) = world.of_source(source) {
@@ -87,7 +87,7 @@ enum Cost {
 }
 
 /// The zone, prepared for trying losses.
-struct World<'a> {
+struct LossSimulation<'a> {
     state: &'a State,
     seen: &'a Observations,
     content: &'a ZoneContent<'a>,
@@ -98,7 +98,7 @@ struct World<'a> {
     domains: BTreeMap<&'a str, BTreeSet<TargetId>>,
 }
 
-impl<'a> World<'a> {
+impl<'a> LossSimulation<'a> {
     fn of(state: &'a State, seen: &'a Observations, content: &'a ZoneContent<'a>, now_ms: u64) -> Self {
         // While nothing responds, the fault may be this node's.
         let one_answers = seen.targets.values().any(|a| *a == TargetAnswer::Yes);

@@ -43,8 +43,8 @@ pub fn serial_zone(sources: &[(u8, u8)]) -> State {
     state
 }
 
-pub fn but(off: &'static [u8]) -> impl Fn(NodeId) -> DeviceFitness {
-    move |id| if off.contains(&id.0[15]) { DeviceFitness::Off } else { DeviceFitness::Able }
+pub fn but(off: &'static [u8]) -> impl Fn(NodeId) -> NodeReadiness {
+    move |id| if off.contains(&id.0[15]) { NodeReadiness::Off } else { NodeReadiness::Able }
 }
 
 pub fn ids(of: &[u8]) -> Vec<SourceId> {
@@ -206,7 +206,7 @@ proptest! {
         let all: Vec<u8> = sources.keys().copied().collect();
         let up = |step: usize| {
             let awake = awake[step % awake.len()].clone();
-            move |node: NodeId| if node.0[15] == stays || awake.contains(&node.0[15]) { DeviceFitness::Able } else { DeviceFitness::Off }
+            move |node: NodeId| if node.0[15] == stays || awake.contains(&node.0[15]) { NodeReadiness::Able } else { NodeReadiness::Off }
         };
         begin(&mut state, 1, &all, n(asks), &up(0));
         for step in 1..60 {
@@ -214,7 +214,7 @@ proptest! {
             for c in Vec::from_iter(state.running_all().into_iter().cloned()) {
                 let id = c.id.0[15];
                 let me = |s: &SourceId| state.sources.get(s).is_some_and(|s| {
-                    is_turn(&state, &c, s) && state.readers(s).any(|n| seen(n) == DeviceFitness::Able)
+                    is_turn(&state, &c, s) && state.readers(s).any(|n| seen(n) == NodeReadiness::Able)
                 });
                 let next = open(&c).map(|t| t.source).find(me);
                 let done = next.map(|s| s::finish_task(id, s.0[15]));

@@ -28,12 +28,12 @@ pub struct LocalClocks {
 
 /// A clock that was read before. It advances with the steady clock of this machine.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct ClockSample {
     clock_ms: u64,
     steady_ms: u64,
 }
 
-impl Known {
+impl ClockSample {
     fn now(self, here: LocalClocks) -> u64 {
         self.clock_ms.saturating_add(here.steady_ms.saturating_sub(self.steady_ms))
     }
@@ -41,13 +41,13 @@ impl Known {
 
 /// The clock of another node.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
-    clock: Known,
+struct PeerClock {
+    clock: ClockSample,
     /// True if the node answered when it was last asked.
     answers: bool,
 }
 
-impl Heard {
+impl PeerClock {
     fn is_recent(&self, here: LocalClocks) -> bool {
         here.steady_ms.saturating_sub(self.clock.steady_ms) < SILENT_MS
     }
@@ -73,11 +73,11 @@ impl ClockAnswer {
 #[derive(Debug, Default)]
 pub struct Clocks {
     /// Clocks of nodes that responded recently. `None` if no node was asked yet.
-    others: Option<BTreeMap<NodeId, Heard>>,
+    others: Option<BTreeMap<NodeId, PeerClock>>,
     /// The last answer of each node, however old.
     said: BTreeMap<NodeId, ClockAnswer>,
     /// The time that was last read.
-    last: Option<Known>,
+    last: Option<ClockSample>,
     /// When the zone's time was first found to be ahead of all clocks, by the steady clock.
     behind_ms: Option<u64>,
 }
@@ -99,8 +99,8 @@ impl Clocks {
             heard.answers = false;
         }
         for (id, said) in answers {
-            let clock = Known { clock_ms: said.clock_ms, steady_ms: here.steady_ms };
-            others.insert(*id, Heard { clock, answers: true });
+            let clock = ClockSample { clock_ms: said.clock_ms, steady_ms: here.steady_ms };
+            others.insert(*id, PeerClock { clock, answers: true });
         }
         others.retain(|_, heard| heard.is_recent(here));
         self.said.extend(answers);
@@ -109,7 +109,7 @@ impl Clocks {
     /// The time that these clocks give together: this machine's, those of nodes that answer, and, if `with_silent`,
     /// those of nodes that answered recently.
     fn together(&self, last_ms: u64, with_silent: bool, here: LocalClocks) -> Option<AgreedTime> {
-        let counts = |heard: &&Heard| heard.answers || (with_silent && heard.is_recent(here));
+        let counts = |heard: &&PeerClock| heard.answers || (with_silent && heard.is_recent(here));
         let others = self.others.iter().flat_map(BTreeMap::values).filter(counts);
         read(last_ms, std::iter::once(here.wall_ms).chain(others.map(|heard| heard.clock.now(here))))
     }
@@ -127,13 +127,13 @@ impl Clocks {
     /// Reads the time. `last_ms` is the latest time in the state. Until the other nodes were asked once, and if no
     /// clock was ever set, the time advances with the steady clock.
     pub fn read(&mut self, last_ms: u64, alone: bool, here: LocalClocks) -> AgreedTime {
-        let previous = self.last.unwrap_or(Known { clock_ms: last_ms, steady_ms: here.steady_ms });
+        let previous = self.last.unwrap_or(ClockSample { clock_ms: last_ms, steady_ms: here.steady_ms });
         let has_asked = alone || self.has_asked();
         let mut reading = match self.agreed(last_ms.max(previous.clock_ms), here) {
             Some(agreed) if has_asked => agreed,
             _ => AgreedTime { now_ms: previous.now(here).max(last_ms), back: false },
         };
-        self.last = Some(Known { clock_ms: reading.now_ms, steady_ms: here.steady_ms });
+        self.last = Some(ClockSample { clock_ms: reading.now_ms, steady_ms: here.steady_ms });
         if reading.back {
             let behind_since_ms = *self.behind_ms.get_or_insert(here.steady_ms);
             reading.back = here.steady_ms.saturating_sub(behind_since_ms) >= BACK_AFTER_MS;

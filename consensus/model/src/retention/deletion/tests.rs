@@ -5,7 +5,7 @@ use crate::records::{CheckpointKind, Source};
 use crate::retention::redundancy::LEVEL;
 use crate::retention::redundancy::tests::{PRUNE, copy_to, repack, zone};
 use crate::samples::{self as s, all_done};
-use crate::sources::continuous::FoldedRun;
+use crate::sources::continuous::CompactedRun;
 
 const SECOND: u8 = 2;
 
@@ -95,7 +95,7 @@ fn a_journal_stays_on_a_target_that_lacks_a_fold_of_its_moments() {
     let mut state = zone(LEVEL, &[SECOND], &[]);
     let run = s::layer(77);
     let base = s::checkpoint(1);
-    let folded = FoldedRun { run, base, rank: 0, first: 0, next: 1, last: run, changed_ms: 1, spans: Vec::new() };
+    let folded = CompactedRun { run, base, rank: 0, first: 0, next: 1, last: run, changed_ms: 1, spans: Vec::new() };
     let fold = SourceCompaction { source: s::source(1), layers: vec![s::layer(2)], runs: vec![folded] };
     state.checkpoints.get_mut(&s::checkpoint(2)).unwrap().folds.push(fold);
     let may_delete = |state: &State, run: LayerId| {

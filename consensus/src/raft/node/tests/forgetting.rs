@@ -1,11 +1,11 @@
 //! Stores that go back, and the door.
 
-use zoneward_model::membership::roster::{Anchor, Forgery, by_owner};
+use zoneward_model::membership::roster::{Forgery, TrustAnchor, by_owner};
 use zoneward_model::records::MemberState;
 
 use super::*;
 use crate::raft::{BootstrapPeer, BootstrapRequest, BootstrapResponse, ResyncError};
-use crate::sim::refetches::knock;
+use crate::sim::refetches::bootstrap_request;
 use crate::store::faulty_disk::Trial;
 
 /// Three voters with a roster.
@@ -27,7 +27,7 @@ async fn signed(cluster: &mut Cluster) -> Consensus {
 }
 
 async fn offer(leader: &Consensus) -> crate::raft::SnapshotMeta {
-    let answer = knock(leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
+    let answer = bootstrap_request(leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
     let BootstrapResponse::Offer(meta) = answer else { panic!("{answer:?}") };
     meta
 }
@@ -51,13 +51,13 @@ async fn a_follower_that_lost_acknowledged_entries_is_told_and_counts_again_afte
     assert!(matches!(alone, Err(ProposeError::Unknown)), "the old store made a majority: {alone:?}");
     let old = old.view();
     cluster.crash(3).await;
-    let answer = knock(&leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
+    let answer = bootstrap_request(&leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
     assert!(matches!(answer, BootstrapResponse::NoLead { has_majority: false, .. }), "{answer:?}");
 
     cluster.start(2).await;
     let leader = new_leader(&cluster, &[1, 2]).await;
     leader.propose(2000, &s::add_target(10, None)).await.unwrap();
-    let (meta, anchor) = (offer(&leader).await, Anchor::of(&leader.view()).unwrap());
+    let (meta, anchor) = (offer(&leader).await, TrustAnchor::of(&leader.view()).unwrap());
     let (disk, starts) = cluster.resync(n(3), (&leader, &meta), (&anchor, &old)).await.unwrap();
     assert_eq!(starts, 7 + limits::STARTS_SKIPPED);
     cluster.disks.insert(n(3), disk);
@@ -73,13 +73,13 @@ async fn a_refetched_state_is_checked_against_all_that_the_node_still_knows() {
     let leader = signed(&mut cluster).await;
     cluster.crash(3).await;
     let (meta, state) = (offer(&leader).await, leader.view());
-    let (anchor, none) = (Anchor::of(&state).unwrap(), State::default());
+    let (anchor, none) = (TrustAnchor::of(&state).unwrap(), State::default());
     let mut later = anchor.clone();
     later.roster.as_mut().unwrap().serial += 1;
     let ahead = State { revision: state.revision + 1, ..State::clone(&state) };
     for (anchor, old, why) in [
-        (Anchor { owner_sign_public: s::public_key(1), ..anchor.clone() }, &none, Forgery::Keys),
-        (Anchor { cut_off: [n(2)].into(), ..anchor.clone() }, &none, Forgery::Node(n(2))),
+        (TrustAnchor { owner_sign_public: s::public_key(1), ..anchor.clone() }, &none, Forgery::Keys),
+        (TrustAnchor { cut_off: [n(2)].into(), ..anchor.clone() }, &none, Forgery::Node(n(2))),
         (later, &none, Forgery::Older),
         (anchor, &ahead, Forgery::Behind),
     ] {
@@ -87,7 +87,7 @@ async fn a_refetched_state_is_checked_against_all_that_the_node_still_knows() {
         assert!(matches!(&e, ResyncError::Forged(found) if *found == why), "{e}");
     }
     let read = BootstrapRequest::Read { snapshot: meta.snapshot_id, offset: 0 };
-    assert!(matches!(knock(&leader, n(9), read).await, BootstrapResponse::Stranger));
+    assert!(matches!(bootstrap_request(&leader, n(9), read).await, BootstrapResponse::Stranger));
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,8 +104,8 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     };
     let meets = async |at: &Consensus, key, roster: &zoneward_model::membership::roster::Roster| {
         let visitor = BootstrapPeer { peer: Peer { public_key: s::public_key(key), ..Peer::default() }, member: None };
-        let knock = BootstrapRequest::Meet { roster: roster.clone(), generation: u32::MAX };
-        matches!(at.answer_bootstrap(visitor, knock, 2000).await, BootstrapResponse::Welcome)
+        let bootstrap_request = BootstrapRequest::Meet { roster: roster.clone(), generation: u32::MAX };
+        matches!(at.answer_bootstrap(visitor, bootstrap_request, 2000).await, BootstrapResponse::Welcome)
     };
     let mut forged = roster.clone();
     forged.seats[3].public_key = s::public_key(5);
@@ -114,6 +114,6 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     assert!(!meets(&leader, 4, &roster).await, "a leader knows all members");
     assert!(!away.known().contains_key(&n(4)));
     assert!(meets(&away, 4, &roster).await && away.known().contains_key(&n(4)));
-    let answer = knock(&away, n(4), BootstrapRequest::Refetch { starts: 0 }).await;
+    let answer = bootstrap_request(&away, n(4), BootstrapRequest::Refetch { starts: 0 }).await;
     assert!(matches!(answer, BootstrapResponse::Stranger), "its own log does not have the newcomer: {answer:?}");
 }

@@ -39,7 +39,7 @@ pub struct RetentionOverview {
     pub former_s: u64,
     pub staying: u64,
     /// The newest first.
-    pub going: Vec<Going>,
+    pub going: Vec<ExpiringCheckpoint>,
     /// How many of them wait for the owner, and why.
     pub waiting: Option<(u64, Text)>,
     /// `None` if nothing goes, and while the catalogs are read.
@@ -48,7 +48,7 @@ pub struct RetentionOverview {
 }
 
 #[derive(Debug)]
-pub struct Going {
+pub struct ExpiringCheckpoint {
     pub id: CheckpointId,
     pub started_ms: u64,
     pub devices: Vec<String>,
@@ -79,7 +79,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<RulesChoice>) -> Result<Retent
             false => former.last().map_or(0, |last| left_s(&state, last.until_ms)),
         };
         let ids = due(&then);
-        let going = records(&then, &ids).map(|c| Going {
+        let going = records(&then, &ids).map(|c| ExpiringCheckpoint {
             id: c.id,
             sources: c.reads().filter_map(|id| then.source_ever(id)).map(|s| show_path(&s.path)).collect(),
             started_ms: c.date_ms(),

@@ -48,7 +48,7 @@ pub struct LevelView {
     pub consequence: Text,
     #[schema(value_type = String)]
     pub reason: Text,
-    /// The reason as a kind of docs/dev/problems.md; `all-survives` or `all-works` at rating 1.
+    /// The reason as a kind of docs/dev/troubles.md; `all-survives` or `all-works` at rating 1.
     pub kind: &'static str,
     #[schema(value_type = Object)]
     pub facts: serde_json::Value,
@@ -72,7 +72,7 @@ pub struct FindingView {
     pub number: u8,
     #[schema(value_type = String)]
     pub reason: Text,
-    /// The reason as a kind of docs/dev/problems.md.
+    /// The reason as a kind of docs/dev/troubles.md.
     pub kind: &'static str,
     #[schema(value_type = Object)]
     pub facts: serde_json::Value,

@@ -7,7 +7,7 @@ use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keys::keyfile::WORD_COUNT;
 use zoneward_zone::Zone;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::kit_proof::KitProof;
 
 use super::file::KIT_LEN_MAX;
@@ -24,7 +24,7 @@ pub fn random_word_numbers() -> [usize; 3] {
 
 pub fn read(kit: &Path) -> Result<Zeroizing<String>, Failure> {
     let bytes = fsx::read_limited(kit, KIT_LEN_MAX).map(Zeroizing::new);
-    let bytes = bytes.map_err(|source| HomeError::Io { what: "read", path: kit.to_owned(), source })?;
+    let bytes = bytes.map_err(|source| StateDirError::Io { what: "read", path: kit.to_owned(), source })?;
     Ok(Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
@@ -37,7 +37,7 @@ pub fn is_word(html: &str, number: usize, typed: &str) -> bool {
 /// Records that this kit is confirmed, and deletes the kit in the state directory. A file from `--kit` stays.
 pub fn confirm(zone: &Zone, html: &str) -> Result<(), Failure> {
     let dir = zone.home.dir();
-    let failed = |path, source| HomeError::Io { what: "write", path, source };
+    let failed = |path, source| StateDirError::Io { what: "write", path, source };
     let proof = KitProof::of_earlier_kit(zone.state(), |url| covers(html, url));
     proof.write(&zone.home).map_err(|e| failed(dir.to_owned(), e))?;
     let kit = zone.home.recovery_kit();

@@ -6,7 +6,7 @@ use qrcode::{EcLevel, QrCode};
 use zeroize::Zeroizing;
 use zoneward_model::records::TargetRecord;
 use zoneward_targets::code::TargetCode;
-use zoneward_zone::home::HomeError;
+use zoneward_zone::home::StateDirError;
 use zoneward_zone::init::credentials_of;
 use zoneward_zone::{Zone, locations};
 
@@ -46,7 +46,7 @@ pub fn note(zone: &Zone) -> Result<(), Failure> {
 /// Records that these targets' credentials are kept outside the zone.
 pub fn note_of<'a>(home: &Path, targets: impl Iterator<Item = &'a TargetRecord>) -> Result<(), Failure> {
     let noted = locations::credentials::note(home, &targets.filter_map(TargetRecord::login).collect());
-    Ok(noted.map_err(|source| HomeError::Io { what: "write", path: home.to_owned(), source })?)
+    Ok(noted.map_err(|source| StateDirError::Io { what: "write", path: home.to_owned(), source })?)
 }
 
 /// The sheet, or nothing if no target needs credentials.

@@ -8,7 +8,7 @@ use zoneward_base::message::Text;
 use super::{HealthIssue, Severity, Subject, sentences};
 use crate::text::units::utc_time;
 
-/// A problem. docs/dev/problems.md lists the kinds and their facts.
+/// A problem. docs/dev/troubles.md lists the kinds and their facts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Trouble)]
 pub struct TroubleView {

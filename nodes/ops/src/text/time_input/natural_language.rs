@@ -29,7 +29,7 @@ pub(super) fn readings(text: &str, now: &Zoned) -> Result<(Vec<String>, TimeZone
         }
         return Ok((vec![format!("{span} ago{clock}")], here.clone()));
     }
-    let said = Said::of(text, now.date()).ok_or(FORMS)?;
+    let said = DateParts::of(text, now.date()).ok_or(FORMS)?;
     let mut dates = said.dates(now.date())?;
     let clock = match &*said.clock {
         "noon" | "12 noon" | "midday" | "中午" | "正午" => "12:00",
@@ -82,7 +82,7 @@ enum Week {
 
 /// The parts of a text. Each may be there once.
 #[derive(Default)]
-struct Said {
+struct DateParts {
     week: Option<Week>,
     /// Monday is 1.
     weekday: Option<i8>,
@@ -108,7 +108,7 @@ fn place_in(names: &str, word: &str) -> Option<i8> {
     names.split(' ').zip(1..).find(|(name, _)| word.len() >= 3 && name.starts_with(word)).map(|(_, place)| place)
 }
 
-impl Said {
+impl DateParts {
     fn of(text: &str, today: Date) -> Option<Self> {
         let mut said = Self::default();
         let text = with_digits(&said.without_chinese_weekday(text)?);

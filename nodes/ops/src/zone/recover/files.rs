@@ -19,9 +19,9 @@ use zoneward_sources::{ReadingDevice, admit};
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
 
-use super::pending::{self, RemainingRows};
+use super::pending::{self, PendingRestorePlan};
 use super::progress::RecoveryProgress;
-use super::{RecoveredHome, RecoveryUi, devices, exit_of, ransomware, state_trust};
+use super::{RecoveredStateDir, RecoveryUi, devices, exit_of, ransomware, state_trust};
 use crate::Reporter;
 use crate::errors::{Failure, exit, table};
 use crate::moments;
@@ -39,7 +39,11 @@ pub struct FileRecovery<'a> {
 }
 
 /// Returns the exit code. A resumed run asks for the owner's keys again if write-only sources need them.
-pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn RecoveryUi) -> Result<i32, Failure> {
+pub fn files(
+    recovered: RecoveredStateDir,
+    request: &FileRecovery<'_>,
+    person: &dyn RecoveryUi,
+) -> Result<i32, Failure> {
     let mut own = person.open()?;
     let checkpoint = own.state().find_checkpoint(request.checkpoint)?.clone();
     let in_place = request.to.is_none();
@@ -77,7 +81,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     let can_finish = is_all && in_place;
     let mut rest = None;
     if can_finish && person.wants_the_rest() {
-        let offered = RemainingRows::of(&mut own, &[], keys)?;
+        let offered = PendingRestorePlan::of(&mut own, &[], keys)?;
         if !offered.is_empty() && person.agrees_to(&offered.wishes) {
             rest = Some(offered);
         }
@@ -175,7 +179,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
 fn finish_in_place(
     mut own: Zone,
     to_undo: Vec<Source>,
-    rest: Option<RemainingRows>,
+    rest: Option<PendingRestorePlan>,
     person: &dyn RecoveryUi,
 ) -> Result<i32, Failure> {
     finish(own.home.dir())?;

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_base::message::Text;
 use zoneward_model::records::{Copy as BackupCopy, State};
-use zoneward_restore::recover::{ZoneOn, is_owners, replaced_keys};
+use zoneward_restore::recover::{ZoneOnTarget, is_owners, replaced_keys};
 use zoneward_sectors::format::header::Header;
 use zoneward_sectors::ids::{Digest, ZoneAlias};
 use zoneward_sectors::keys::keyfile::{
@@ -66,19 +66,19 @@ pub fn may_take_passphrase(bytes: &[u8]) -> bool {
 }
 
 /// Whether a passphrase may be given to [`choose`], and not only the 24 words.
-pub fn takes_passphrase(zones: &[ZoneOn], key: Option<&Path>) -> bool {
+pub fn takes_passphrase(zones: &[ZoneOnTarget], key: Option<&Path>) -> bool {
     key.is_some() || zones.iter().flat_map(|z| &z.keys).any(|bytes| may_take_passphrase(bytes))
 }
 
 /// The sealed keys that were tried, for the message if none opens.
 #[derive(Default)]
-struct Tried {
+struct KeyAttempts {
     files: BTreeSet<Vec<u8>>,
     names: BTreeSet<Digest>,
     without_passphrase: bool,
 }
 
-impl Tried {
+impl KeyAttempts {
     fn add(&mut self, bytes: &[u8]) {
         if let Ok(file) = OwnerKeyFile::from_bytes(bytes) {
             self.names.insert(file.public().fingerprint());
@@ -103,7 +103,7 @@ impl Tried {
     fn open_zones(
         &mut self,
         opener: &mut KeyFileOpener<'_>,
-        zones: &[ZoneOn],
+        zones: &[ZoneOnTarget],
         repair: bool,
     ) -> Vec<(ZoneAlias, OpenedKeyFile)> {
         let mut all = Vec::new();
@@ -120,7 +120,7 @@ impl Tried {
 pub fn choose(
     reporter: &dyn Reporter,
     target: &Arc<dyn Target>,
-    zones: &[ZoneOn],
+    zones: &[ZoneOnTarget],
     key: Option<&Path>,
     secret: &str,
 ) -> Result<ChosenZone, Failure> {
@@ -137,7 +137,7 @@ pub fn choose(
 fn choose_by(
     reporter: &dyn Reporter,
     target: &Arc<dyn Target>,
-    zones: &[ZoneOn],
+    zones: &[ZoneOnTarget],
     key: Option<&Path>,
     secret: &str,
     words: Option<&Words>,
@@ -150,14 +150,14 @@ fn choose_by(
         return choose_by_file(reporter, target, zones, path, &mut opener, words);
     }
     // Each try may take up to 1 GiB of memory, and a target can show any number of files.
-    let is_costly = |zone: &&ZoneOn| zone.keyfile().is_some_and(|file| file.has_passphrase());
+    let is_costly = |zone: &&ZoneOnTarget| zone.keyfile().is_some_and(|file| file.has_passphrase());
     if words.is_none() && zones.iter().filter(is_costly).count() > TRIED_MAX {
         let text = t!("the target holds more than {TRIED_MAX} zones that a passphrase might unlock");
         return Err(Failure::new(table::SEVERAL_ZONES, text).help(
             "specify your zone: --zone NAME, a prefix of its folder name in zones/; or enter the 24 recovery words",
         ));
     }
-    let mut tried = Tried::default();
+    let mut tried = KeyAttempts::default();
     let mut opened = tried.open_zones(&mut opener, zones, false);
     if opened.is_empty() {
         opened = tried.open_zones(&mut opener, zones, true);
@@ -199,7 +199,7 @@ fn choose_by(
 fn choose_by_file(
     reporter: &dyn Reporter,
     target: &Arc<dyn Target>,
-    zones: &[ZoneOn],
+    zones: &[ZoneOnTarget],
     path: &Path,
     opener: &mut KeyFileOpener<'_>,
     words: Option<&Words>,
@@ -231,7 +231,7 @@ fn tell(reporter: &dyn Reporter, opened: &OpenedKeyFile) {
 }
 
 /// The error when no key opens. It never calls the words wrong, because the files may be damaged.
-fn none_opened(on: &str, tried: &Tried, passphrase: Option<&str>) -> Failure {
+fn none_opened(on: &str, tried: &KeyAttempts, passphrase: Option<&str>) -> Failure {
     let files = plural(tried.files.len() as u64, "key file", "key files");
     if tried.names.is_empty() {
         let why = match tried.files.len() {
@@ -305,7 +305,7 @@ fn open_file(
 }
 
 /// The only zone on the target, or the one whose sectors are sealed for these keys.
-fn whose(target: &Arc<dyn Target>, zones: &[ZoneOn], keys: &OwnerKeys) -> Result<ZoneAlias, Failure> {
+fn whose(target: &Arc<dyn Target>, zones: &[ZoneOnTarget], keys: &OwnerKeys) -> Result<ZoneAlias, Failure> {
     if let [only] = zones {
         return Ok(only.alias);
     }

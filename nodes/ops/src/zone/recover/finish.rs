@@ -40,7 +40,7 @@ struct Differences {
     obstacle: Option<Text>,
 }
 
-/// Ends a recovery. [`super::tell_steps`] names what comes next.
+/// Ends a recovery. [`super::report_steps`] names what comes next.
 pub fn end(home: &Path, successor: &dyn ReplacementUi) -> Result<(), Failure> {
     let Some(recovery) = pending(home)? else {
         return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this state directory"));

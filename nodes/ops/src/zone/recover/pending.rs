@@ -1,7 +1,7 @@
 //! Files are not all that a lost node had. Its databases, containers, machines, mirrors, buckets and console users must
 //! be restored too, and its consent to read sources and run their commands.
 //!
-//! Each is a [`PendingItem`] on the pending recovery list. [`RemainingRows::of`] picks the rows of this node and
+//! Each is a [`PendingItem`] on the pending recovery list. [`PendingRestorePlan::of`] picks the rows of this node and
 //! describes them, the user answers one question, and [`run`] takes the steps. This is the third step of a recovery,
 //! and all of it for a further node.
 //!
@@ -71,7 +71,7 @@ pub trait ReplacementUi: Reporter {
 }
 
 /// Rows that this node is to restore.
-pub struct RemainingRows {
+pub struct PendingRestorePlan {
     rows: Vec<PendingItem>,
     /// The sealed settings of the lost nodes.
     opened: BTreeMap<NodeId, PrivateSettings>,
@@ -136,7 +136,7 @@ pub fn is_for(zone: &Zone, row: &PendingItem) -> bool {
     row.part.comes_with_the_rest() && is_for_this_device
 }
 
-/// Whether [`RemainingRows::of`] needs the owner's keys for a row.
+/// Whether [`PendingRestorePlan::of`] needs the owner's keys for a row.
 fn needs_owner(zone: &Zone, records: &DeviceRecords, row: &PendingItem) -> bool {
     let settings = || records.settings(row.lost, zone.owner().sign_public());
     match row.item {
@@ -147,7 +147,7 @@ fn needs_owner(zone: &Zone, records: &DeviceRecords, row: &PendingItem) -> bool 
     }
 }
 
-impl RemainingRows {
+impl PendingRestorePlan {
     /// The rows of these names, or all that this node can restore. `owner` is asked only if a row needs the keys.
     pub fn of(
         zone: &mut Zone,

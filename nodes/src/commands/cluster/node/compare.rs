@@ -31,7 +31,7 @@ pub(crate) fn is_at_terminal() -> bool {
 }
 
 /// The node that is joining with an invite.
-struct Visitor {
+struct JoiningNode {
     node: NodeId,
     from: String,
     words: Option<String>,
@@ -45,7 +45,7 @@ pub(super) struct WordComparison {
     minutes: u16,
     /// The new node replaces a lost one.
     replaces: bool,
-    visitor: Option<Visitor>,
+    visitor: Option<JoiningNode>,
 }
 
 impl WordComparison {
@@ -93,7 +93,7 @@ impl InviteHost for WordComparison {
                 let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
                 show(&format!("{} ", local("Does your new computer show the same words? [y/N]")));
             }
-            self.visitor = Some(Visitor { node, from: from.into(), words: words.map(str::to_owned), is_confirmed });
+            self.visitor = Some(JoiningNode { node, from: from.into(), words: words.map(str::to_owned), is_confirmed });
         }
         let Some(visitor) = &mut self.visitor else { return Ok(false) };
         if !visitor.is_confirmed

@@ -49,14 +49,14 @@ struct NameEntry {
 }
 
 /// One path of a name.
-struct Place {
+struct DfsMapping {
     name: String,
     node: Option<NodeId>,
     record: ConfigRecord,
 }
 
 /// The buckets of the zone's own store have tables of their own.
-fn places(session: &ConfigSession) -> Vec<Place> {
+fn places(session: &ConfigSession) -> Vec<DfsMapping> {
     let state = session.state();
     let mut all = Vec::new();
     for (name, mapped) in &state.policy.names {
@@ -74,7 +74,7 @@ fn places(session: &ConfigSession) -> Vec<Place> {
                 .plain("path", path.as_str())
                 .plain("node", label)
                 .secret("credentials-file", login.as_ref().map(|json| json.as_slice()));
-            all.push(Place { name: name.clone(), node, record });
+            all.push(DfsMapping { name: name.clone(), node, record });
         }
     }
     all

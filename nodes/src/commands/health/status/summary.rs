@@ -15,10 +15,10 @@ use zoneward_ops::workloads::proof_advice;
 use zoneward_zone::Zone;
 use zoneward_zone::util::clock::now_ms;
 
-use super::{StatusLook, backup_lines, brief_lines};
+use super::{StatusSnapshot, backup_lines, brief_lines};
 use crate::columns::left;
 
-pub(super) fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook) -> Vec<Text> {
+pub(super) fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusSnapshot) -> Vec<Text> {
     let state = zone.state();
     let mut out = Vec::new();
     brief_lines(&mut out, look, &device_name(state, zone.node()), false);

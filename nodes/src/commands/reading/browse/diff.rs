@@ -16,7 +16,7 @@ use zoneward_zone::util::paths::is_within;
 use super::{to_look, with_journals};
 use crate::cli::{DiffArgs, GlobalArgs};
 use crate::columns::{self, word};
-use crate::commands::reading::stored_names::{CheckpointPath, ChosenMoment, is_for_person, warn_of_moments};
+use crate::commands::reading::stored_names::{CheckpointPath, SelectedRecoveryPoint, is_for_person, warn_of_moments};
 use crate::output::Out;
 
 /// The difference between two entries of one path, as a word.
@@ -101,7 +101,7 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     let has_time = from_ms.is_some() || to_ms.is_some();
     let has_latest = from.text == "latest" || to.text == "latest";
     let wants_newest = has_latest && zone.state().has_moments() && (a.with.moments || is_for_person(out));
-    let mut then = [ChosenMoment::default(), ChosenMoment::default()];
+    let mut then = [SelectedRecoveryPoint::default(), SelectedRecoveryPoint::default()];
     if has_time || wants_newest {
         zone = with_journals(g, zone)?;
         // A path on one side counts for both.

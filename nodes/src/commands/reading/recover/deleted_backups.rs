@@ -36,7 +36,7 @@ use crate::commands::{ZoneUse, open_for};
 use crate::output::Out;
 
 /// The target, and how the zone on it is found.
-struct Way {
+struct TargetZoneLocator {
     place: TargetAccess,
     /// A prefix of the zone's alias.
     zone: String,
@@ -98,10 +98,10 @@ fn open_with(dir: &Path, target: Arc<dyn Target>) -> Result<Zone, ZoneError> {
 }
 
 /// A live state directory knows its targets, their credentials, and the key file that the passphrase opens.
-fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<Way, Failure> {
-    let as_typed = || -> Result<Way, Failure> {
+fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<TargetZoneLocator, Failure> {
+    let as_typed = || -> Result<TargetZoneLocator, Failure> {
         let zone = a.zone.as_deref().unwrap_or_default().to_lowercase();
-        Ok(Way { place: existing(person, person.place()?)?, zone, key: a.key.clone() })
+        Ok(TargetZoneLocator { place: existing(person, person.place()?)?, zone, key: a.key.clone() })
     };
     if a.target.as_ref().is_some_and(|text| text.contains('/')) {
         return as_typed();
@@ -138,7 +138,7 @@ fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<Way, Failure> {
         }
     };
     let key = a.key.clone().unwrap_or_else(|| zone.home.owner_key());
-    Ok(Way { place, zone: target.alias.to_string(), key: Some(key) })
+    Ok(TargetZoneLocator { place, zone: target.alias.to_string(), key: Some(key) })
 }
 
 fn may_keep(url: &str) -> bool {

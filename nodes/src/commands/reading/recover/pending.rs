@@ -20,7 +20,7 @@ use zoneward_ops::restore::CheckedRestore;
 use zoneward_ops::text::escape::one_line;
 use zoneward_ops::text::units::show_path;
 use zoneward_ops::workloads::WorkloadProgress;
-use zoneward_ops::zone::recover::pending::{self, ConsentRequest, RemainingRows, ReplacementUi};
+use zoneward_ops::zone::recover::pending::{self, ConsentRequest, PendingRestorePlan, ReplacementUi};
 use zoneward_ops::zone::recover::{RecoveryUi, refuse_while_pending};
 use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
@@ -129,7 +129,7 @@ pub(crate) fn take_people(g: &GlobalArgs, console: &serde_json::Value) -> Result
 pub(crate) fn run(
     g: &GlobalArgs,
     zone: &mut Zone,
-    rest: &RemainingRows,
+    rest: &PendingRestorePlan,
     heir: &dyn ReplacementUi,
 ) -> Result<i32, Failure> {
     let _reader = ReaderLock::in_home(zone.home.dir());
@@ -141,7 +141,7 @@ pub(crate) fn run(
 pub(super) fn bring_back(person: &TerminalRecovery<'_>, names: &[String]) -> Result<i32, Failure> {
     refuse_while_pending(&home(person.g)?)?;
     let mut zone = person.open()?;
-    let rest = RemainingRows::of(&mut zone, names, |zone| person.owner_keys(zone).map(Arc::new))?;
+    let rest = PendingRestorePlan::of(&mut zone, names, |zone| person.owner_keys(zone).map(Arc::new))?;
     let code = match rest.is_empty() {
         true => exit::OK,
         false if person.agrees_to(&rest.wishes) => run(person.g, &mut zone, &rest, person)?,

@@ -20,7 +20,7 @@ use crate::output::{Out, tell};
 
 /// The recovery point that a command reads, unless that is one of the zone's own checkpoints.
 #[derive(Default)]
-pub(crate) struct ChosenMoment(Option<ZoneAtTime>);
+pub(crate) struct SelectedRecoveryPoint(Option<ZoneAtTime>);
 
 /// A user gets recovery points among the backups. A script gets them only if it asks.
 pub fn is_for_person(out: Out) -> bool {
@@ -84,12 +84,12 @@ impl CheckpointPath {
         at_ms: Option<u64>,
         more: &[PathBuf],
         reach: DeviceScope,
-    ) -> Result<ChosenMoment, Failure> {
+    ) -> Result<SelectedRecoveryPoint, Failure> {
         let when = moments::when(zone.state(), &self.text, at_ms)?;
         let paths = [self.path.as_slice(), more].concat();
         let Some(view) = view_of(zone, self.checkpoint, when, &paths, reach, &out)? else {
             warn_of_alarms(out, zone, self.checkpoint, &paths, reach)?;
-            return Ok(ChosenMoment(None));
+            return Ok(SelectedRecoveryPoint(None));
         };
         warn_of_alarms(out, &view.zone, view.checkpoint, &paths, reach)?;
         self.checkpoint = view.checkpoint;
@@ -98,11 +98,11 @@ impl CheckpointPath {
             self.text = view.zone.state().checkpoints.get(&view.checkpoint).map_or(0, |c| c.seq).to_string();
         }
         report_taken(out, zone, &view, when);
-        Ok(ChosenMoment(Some(view)))
+        Ok(SelectedRecoveryPoint(Some(view)))
     }
 }
 
-impl ChosenMoment {
+impl SelectedRecoveryPoint {
     /// The zone to read. It may take no commands.
     pub fn zone<'z>(&'z self, own: &'z Zone) -> &'z Zone {
         self.0.as_ref().map_or(own, |view| &view.zone)

@@ -25,7 +25,7 @@ const STEPS: [(ProbeStep, &str); 5] = [
     (ProbeStep::Read, "reads"),
 ];
 
-struct Tried {
+struct ProbeResult {
     what: &'static str,
     result: Result<Text, TargetError>,
 }
@@ -40,7 +40,8 @@ pub fn test(g: &GlobalArgs, zone: &mut Zone, name: &str, size: u64) -> Result<i3
         TargetTestEvent::Failed(_, e) => results.borrow_mut().push(Err(e)),
         TargetTestEvent::Begun(_) | TargetTestEvent::Occupied(_) => {}
     })?;
-    let all: Vec<_> = STEPS.iter().zip(results.take()).map(|((_, what), result)| Tried { what, result }).collect();
+    let all: Vec<_> =
+        STEPS.iter().zip(results.take()).map(|((_, what), result)| ProbeResult { what, result }).collect();
     let bad = all.iter().filter(|t| t.result.is_err()).count();
     for t in &all {
         let text = t.result.as_ref().map_or_else(|e| t!("FAILED: {}", chain(e)), Clone::clone);

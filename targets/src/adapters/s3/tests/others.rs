@@ -11,13 +11,13 @@ use crate::conformance::program::Program;
 use crate::conformance::{self, CheckResult};
 use crate::marker::ExistingTargetPolicy;
 use crate::server::tests::held;
-use crate::transfer::net::{RequestTimeouts, wait};
+use crate::transfer::net::{RetryPolicy, wait};
 
 fn results(server: &Program) -> Vec<CheckResult> {
     let (url, keys) = (url_at(server.port), credentials());
     let client = S3Client::new(&url, Some(&keys)).unwrap();
     let make_bucket = async move { client.ask(S3Request::new(Method::PUT, None, String::new())).await };
-    wait(RequestTimeouts::Long, make_bucket).unwrap().expect(BUCKET);
+    wait(RetryPolicy::Long, make_bucket).unwrap().expect(BUCKET);
     S3Target::create(&url, TargetId::random(), ExistingTargetPolicy::Refuse, Some(&keys)).unwrap();
     conformance::run(&|| Box::new(S3Target::open(&url, None, Some(&keys)).unwrap()))
 }

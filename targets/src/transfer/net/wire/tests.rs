@@ -16,7 +16,7 @@ fn wire(url: &str) -> Arc<Wire> {
 
 fn ask(
     wire: &Arc<Wire>,
-    timeouts: RequestTimeouts,
+    timeouts: RetryPolicy,
     method: Method,
     url: String,
     body: &'static str,
@@ -29,7 +29,7 @@ fn ask(
     wait(timeouts, async move { wire.ask(&ask).await }).unwrap()
 }
 
-fn get(wire: &Arc<Wire>, timeouts: RequestTimeouts, served: &Served) -> Result<HttpAnswer, WireError> {
+fn get(wire: &Arc<Wire>, timeouts: RetryPolicy, served: &Served) -> Result<HttpAnswer, WireError> {
     ask(wire, timeouts, Method::GET, format!("http://127.0.0.1:{}/x", served.port), "")
 }
 
@@ -95,20 +95,20 @@ fn a_transfer_waits_five_minutes_and_opening_a_target_a_few_seconds() {
         }
     });
     let one = wire("s3+http://x");
-    assert_eq!(get(&one, RequestTimeouts::Long, &served).unwrap().body, "yes");
+    assert_eq!(get(&one, RetryPolicy::Long, &served).unwrap().body, "yes");
     assert!((Duration::from_secs(100)..TIMEOUT).contains(&one.pauses.skipped()), "{:?}", one.pauses.skipped());
     // It never heals: the first request has all the patience, the next ones need not have it again.
     heals_after.store(u32::MAX, Ordering::SeqCst);
     let before = one.pauses.skipped();
-    assert!(get(&one, RequestTimeouts::Long, &served).is_err());
+    assert!(get(&one, RetryPolicy::Long, &served).is_err());
     let waited = one.pauses.skipped() - before;
     // Real time that passes on a busy machine counts as well.
     assert!((TIMEOUT - Duration::from_secs(90)..=TIMEOUT).contains(&waited), "{waited:?}");
-    assert!(get(&one, RequestTimeouts::Long, &served).is_err());
+    assert!(get(&one, RetryPolicy::Long, &served).is_err());
     assert!(one.pauses.skipped() - before - waited < Duration::from_secs(10));
     let other = wire("s3+http://x");
     count.store(0, Ordering::SeqCst);
-    assert!(get(&other, RequestTimeouts::Short, &served).is_err());
+    assert!(get(&other, RetryPolicy::Short, &served).is_err());
     assert_eq!(count.load(Ordering::SeqCst), TRIES);
     assert!(other.pauses.skipped() < Duration::from_secs(10), "{:?}", other.pauses.skipped());
 }
@@ -129,7 +129,7 @@ fn every_put_and_post_sends_its_length_even_if_empty() {
         (Method::GET, "", None),
     ] {
         let url = format!("http://127.0.0.1:{}/x", served.port);
-        ask(&wire, RequestTimeouts::Short, method.clone(), url, body).unwrap();
+        ask(&wire, RetryPolicy::Short, method.clone(), url, body).unwrap();
         assert_eq!(lens.lock().pop(), Some((method.to_string(), len.map(str::to_owned))));
     }
 }
@@ -160,7 +160,7 @@ fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_n
     });
     let wire = wire("webdav+http://x");
     let url = |path: &str| format!("http://127.0.0.1:{}{path}", front.port);
-    assert_eq!(get(&wire, RequestTimeouts::Short, &front).unwrap().body, "data");
+    assert_eq!(get(&wire, RetryPolicy::Short, &front).unwrap().body, "data");
     let said = std::mem::take(&mut *heard.lock());
     let wanted = [
         r#"front /x Some("secret") Some("bytes=0-3")"#,
@@ -168,11 +168,11 @@ fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_n
         r#"cloud /z?signed None Some("bytes=0-3")"#,
     ];
     assert_eq!(said, wanted);
-    let e = ask(&wire, RequestTimeouts::Short, Method::PUT, url("/y"), "a").err().unwrap();
+    let e = ask(&wire, RetryPolicy::Short, Method::PUT, url("/y"), "a").err().unwrap();
     let said = e.to_target(Op::Write, "x").to_string();
     assert!(said.contains(&format!("http://127.0.0.1:{port}")) && !said.contains("signed"), "{said}");
     assert_eq!(heard.lock().len(), 1, "nothing went on");
-    assert!(matches!(ask(&wire, RequestTimeouts::Short, Method::GET, url("/round"), ""), Err(WireError::Nonsense(_))));
+    assert!(matches!(ask(&wire, RetryPolicy::Short, Method::GET, url("/round"), ""), Err(WireError::Nonsense(_))));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn a_server_without_tls_is_told_apart_and_the_right_url_is_named() {
         }
     });
     let wire = wire("s3://127.0.0.1:9/b");
-    let e = ask(&wire, RequestTimeouts::Short, Method::GET, format!("https://127.0.0.1:{port}/x"), "").err().unwrap();
+    let e = ask(&wire, RetryPolicy::Short, Method::GET, format!("https://127.0.0.1:{port}/x"), "").err().unwrap();
     assert!(e.to_string().contains("s3+http://127.0.0.1:9/b"), "{e}");
     assert_eq!(count.load(Ordering::SeqCst), 1, "to ask again is of no use");
 }
@@ -215,7 +215,7 @@ fn a_certificate_of_ones_own_is_trusted_as_ca_and_its_refusal_says_so() {
     });
     let get = |host: &str, credentials| {
         let wire = Arc::new(Wire::new(credentials, "webdav://x", |_, answer| Ok(answer)).unwrap());
-        let got = ask(&wire, RequestTimeouts::Short, Method::GET, format!("https://{host}:{port}/x"), "");
+        let got = ask(&wire, RetryPolicy::Short, Method::GET, format!("https://{host}:{port}/x"), "");
         got.map(|answer| answer.body).map_err(|e| e.to_string())
     };
     let ca = Credentials::of([("ca", own.cert.pem().as_str())]);
@@ -228,7 +228,7 @@ fn a_certificate_of_ones_own_is_trusted_as_ca_and_its_refusal_says_so() {
 fn a_refusal_brings_the_stores_words_and_they_can_mean_that_it_is_full() {
     let told = |status, body: &'static str| {
         let served = Served::start(move |_| answer(status, &[], body));
-        let failed = get(&wire("webdav+http://x"), RequestTimeouts::Long, &served).err().unwrap();
+        let failed = get(&wire("webdav+http://x"), RetryPolicy::Long, &served).err().unwrap();
         (failed.to_string(), matches!(failed.to_target(Op::Write, "x"), TargetError::Full { .. }))
     };
     let unpaid = told(403, "<Error><Code>AccessDenied</Code><Message>Unpaid: secret</Message></Error>");
@@ -243,16 +243,16 @@ fn a_server_that_takes_the_call_and_stays_silent_is_soon_given_up_when_it_is_ope
     let open_time = Duration::from_millis(1);
     let wire = Arc::new(Wire { open_time, ..Wire::new(None, "s3+http://x", |_, answer| Ok(answer)).unwrap() });
     let url = format!("http://{}/x", silent.local_addr().unwrap());
-    let failed = ask(&wire, RequestTimeouts::of(Op::OpenTarget), Method::GET, url, "").err().unwrap();
+    let failed = ask(&wire, RetryPolicy::of(Op::OpenTarget), Method::GET, url, "").err().unwrap();
     assert!(matches!(failed, WireError::TimedOut(time) if time == open_time), "{failed}");
 }
 
 #[test]
 fn silence_counts_against_the_patience() {
     for (timeouts, silence, again) in [
-        (RequestTimeouts::Long, TIMEOUT / 5, true),
-        (RequestTimeouts::Long, TIMEOUT, false),
-        (RequestTimeouts::Short, TIMEOUT / 5, false),
+        (RetryPolicy::Long, TIMEOUT / 5, true),
+        (RetryPolicy::Long, TIMEOUT, false),
+        (RetryPolicy::Short, TIMEOUT / 5, false),
     ] {
         let pauses = Pauses::default();
         let mut trial = pauses.begin(timeouts);

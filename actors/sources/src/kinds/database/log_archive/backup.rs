@@ -178,7 +178,7 @@ impl Reading {
         log.rotate(&server)?;
         let (before, _) = log_receiver.mark()?;
         let name = before.end.file.at(before.seen_ms);
-        let pump = Pump::start(log_receiver)?;
+        let pump = LogReceiverThread::start(log_receiver)?;
         let about = self.about.clone();
         let folder = format!("{BASE}/{name}");
         let warnings = self.warnings.clone();
@@ -223,9 +223,9 @@ fn followed_by(first: Vec<DumpMember>, later: impl FnOnce() -> Result<Members> +
 }
 
 /// Keeps a log receiver flowing while a base is read, so that the server need not keep that time's log.
-struct Pump(Sender<()>, JoinHandle<Result<LogReceiver>>);
+struct LogReceiverThread(Sender<()>, JoinHandle<Result<LogReceiver>>);
 
-impl Pump {
+impl LogReceiverThread {
     fn start(mut log_receiver: LogReceiver) -> Result<Self> {
         let (running, ended) = channel();
         let run = move || {

@@ -26,7 +26,7 @@ use crate::kinds::database::log_archive::{
     EngineLog, INBOX, LogSession, LogStatus, NEEDS_ROWS, ReceiverOrder, no_log, unfit,
 };
 use crate::kinds::database::server::DatabaseServer;
-use crate::kinds::database::site::{CopyFolder, ToolCall, ToolSite};
+use crate::kinds::database::site::{TestInstanceDir, ToolCall, ToolSite};
 use crate::kinds::database::stored::StoredDump;
 use crate::kinds::database::{DatabaseAbout, DatabaseEngine, Result, quoted};
 use crate::kinds::shapes::dump::CheckedStream;
@@ -300,7 +300,7 @@ impl EngineLog for Mariadb {
         has_event(buffer, stretch, is_unsteady)
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, replay: &Replay<'_>) -> Result<ToolCall> {
         site.find(&BINLOG)?;
         let stored = replay.stored;
         let mut server = DatabaseEngine::set_up(self, site, folder, stored)?;
@@ -315,7 +315,12 @@ impl EngineLog for Mariadb {
         Ok(server.env("TZ", &format!(":{path}")))
     }
 
-    fn replay_into(&self, server: &DatabaseServer, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ReplayReport> {
+    fn replay_into(
+        &self,
+        server: &DatabaseServer,
+        folder: &TestInstanceDir,
+        replay: &Replay<'_>,
+    ) -> Result<ReplayReport> {
         let server = &server.with_timeouts(WaitLimits::long(&server.site.timeouts.stop));
         let site = &server.site;
         let dir = format!("{}/log", folder.top);

@@ -18,7 +18,7 @@ use crate::kinds::database::log_archive::mark::LogPosition;
 use crate::kinds::database::log_archive::replay::{Replay, ReplayFlaw, ReplayReport};
 use crate::kinds::database::log_archive::{EngineLog, INBOX, LogSession, LogStatus, ReceiverOrder, unfit};
 use crate::kinds::database::server::DatabaseServer;
-use crate::kinds::database::site::{CopyFolder, ToolCall, ToolSite};
+use crate::kinds::database::site::{TestInstanceDir, ToolCall, ToolSite};
 use crate::kinds::database::{DatabaseAbout, Result, some};
 use crate::kinds::shared::tool::{Tool, WaitLimits, unexpected};
 use crate::kinds::shared::workload::ContentStream;
@@ -224,7 +224,7 @@ impl EngineLog for Postgres {
         Ok(Box::new(tool.arg("--wal-method=none").output()?))
     }
 
-    fn set_up(&self, site: &ToolSite, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ToolCall> {
+    fn set_up(&self, site: &ToolSite, folder: &TestInstanceDir, replay: &Replay<'_>) -> Result<ToolCall> {
         let about = &replay.stored.about;
         let data = &folder.data;
         let site = &ToolSite { timeouts: WaitLimits::long(&site.timeouts.stop), ..site.clone() };
@@ -281,7 +281,7 @@ impl EngineLog for Postgres {
         Ok(serve(postgres, folder, about))
     }
 
-    fn replay_into(&self, copy: &DatabaseServer, _: &CopyFolder, replay: &Replay<'_>) -> Result<ReplayReport> {
+    fn replay_into(&self, copy: &DatabaseServer, _: &TestInstanceDir, replay: &Replay<'_>) -> Result<ReplayReport> {
         let about = &replay.stored.about;
         let missing = locale::missing(&copy.site, about)?;
         let flaw = |&(name, locale): &(&String, &str)| ReplayFlaw {

@@ -53,7 +53,7 @@ pub(crate) struct PartialSurvey {
 
 /// The facts of one survey that may widen its scope.
 #[derive(Default)]
-struct Met {
+struct SurveyObservations {
     /// The folders whose content was not scanned: as they are stored, and as they are now.
     folders: BTreeMap<Vec<u8>, (Option<Meta>, Option<Meta>)>,
     /// The keys of stored entries with several names.
@@ -63,7 +63,7 @@ struct Met {
     stored: CatalogTally,
 }
 
-impl Met {
+impl SurveyObservations {
     fn is_full(&self) -> bool {
         self.keys.len() + self.unmet.len() > KEYS_MAX
     }
@@ -127,7 +127,8 @@ impl StoredCatalog<'_> {
             if scope.is_all() {
                 break;
             }
-            let shared = Arc::new((Arc::new(scope.selection()), Mutex::<Met>::default(), Mutex::default()));
+            let shared =
+                Arc::new((Arc::new(scope.selection()), Mutex::<SurveyObservations>::default(), Mutex::default()));
             let (only, met, skipped) = &*shared;
             let of_base = shared.clone();
             let of_scan = shared.clone();
@@ -157,7 +158,7 @@ impl StoredCatalog<'_> {
     fn widen(
         &self,
         tree: &FolderTree,
-        met: &Met,
+        met: &SurveyObservations,
         searched: &mut HashSet<u64>,
         scope: &mut ScanScope,
     ) -> Result<(), ZoneError> {

@@ -96,9 +96,9 @@ impl Read for TimedSocket {
 
 /// The status of a part of the disk: where it begins, and the end and the flags of each run.
 #[derive(Default)]
-struct Map(u64, Vec<(u64, u64)>);
+struct BlockStatusMap(u64, Vec<(u64, u64)>);
 
-impl Map {
+impl BlockStatusMap {
     fn at(&self, at: u64) -> Option<(u64, u64)> {
         if at < self.0 {
             return None;
@@ -114,8 +114,8 @@ pub struct NbdClient {
     zeros_id: u64,
     changes_id: Option<u64>,
     /// Two answers to the same request. A guest may discard a block just while QEMU looks it up, but only once.
-    zeros: [Map; 2],
-    changes: Map,
+    zeros: [BlockStatusMap; 2],
+    changes: BlockStatusMap,
 }
 
 impl NbdClient {
@@ -186,9 +186,9 @@ impl NbdClient {
         require(false)
     }
 
-    fn status(&mut self, id: u64, at: u64) -> io::Result<Map> {
+    fn status(&mut self, id: u64, at: u64) -> io::Result<BlockStatusMap> {
         // Some disks answer only for whole blocks.
-        let mut map = Map(at - at % 512, Vec::new());
+        let mut map = BlockStatusMap(at - at % 512, Vec::new());
         self.ask((0, CMD_BLOCK_STATUS), map.0..self.len.min(map.0 + STATUS_SPAN), CHUNK_STATUS, |line| {
             let bytes = counted(line)?;
             let mut end = map.0;

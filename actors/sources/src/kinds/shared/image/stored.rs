@@ -14,7 +14,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Checkpoint, Source};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::restore::{InOrder, NoReadableCopy};
+use zoneward_sectors::restore::{NoReadableCopy, SequentialFileReader};
 use zoneward_sectors::tree::entry::Extent;
 use zoneward_sectors::tree::extents::Extents;
 use zoneward_zone::Zone;
@@ -74,8 +74,8 @@ impl StoredImages {
         Ok(sectors.into_iter().try_for_each(|sector| opener.sector(sector).map(drop))?)
     }
 
-    pub(crate) fn in_order(&self, extents: Extents) -> InOrder {
-        InOrder::new(Arc::new(self.still.opener()), *self.still.fingerprint_key(), extents, AHEAD_LEN)
+    pub(crate) fn in_order(&self, extents: Extents) -> SequentialFileReader {
+        SequentialFileReader::new(Arc::new(self.still.opener()), *self.still.fingerprint_key(), extents, AHEAD_LEN)
     }
 
     pub(crate) fn bytes(&self, name: &str) -> Result<Vec<u8>> {

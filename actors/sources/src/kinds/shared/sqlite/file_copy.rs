@@ -25,9 +25,9 @@ const TICK: Duration = Duration::from_millis(50);
 const NAMES_ANOTHER: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
 
 /// A copy that SQLite can open by name, with its companion files. Dropping it removes them all.
-struct Named(PathBuf);
+struct NamedCopy(PathBuf);
 
-impl Named {
+impl NamedCopy {
     fn with(&self, end: &[u8]) -> PathBuf {
         let mut name = self.0.clone().into_os_string();
         name.push(std::ffi::OsStr::new(std::str::from_utf8(end).unwrap_or_default()));
@@ -35,7 +35,7 @@ impl Named {
     }
 }
 
-impl Drop for Named {
+impl Drop for NamedCopy {
     fn drop(&mut self) {
         for end in [&b""[..], WAL, JOURNAL, SHARED] {
             // The next run removes any leftover.
@@ -65,7 +65,7 @@ impl SqliteCopier {
             if mark(seen, file)? != before {
                 continue;
             }
-            let copy = Named(self.dir.join(SourceId::random().to_string()));
+            let copy = NamedCopy(self.dir.join(SourceId::random().to_string()));
             copy_all(seen, file, &copy, stop)?;
             if mark(seen, file)? == before {
                 return recover(&copy.0);
@@ -75,7 +75,7 @@ impl SqliteCopier {
     }
 }
 
-fn copy_all(seen: &ScannedEntry, file: &File, copy: &Named, stop: &AtomicBool) -> Result<(), SqliteCopyError> {
+fn copy_all(seen: &ScannedEntry, file: &File, copy: &NamedCopy, stop: &AtomicBool) -> Result<(), SqliteCopyError> {
     copy_to(file, &copy.0, stop)?;
     for end in [WAL, JOURNAL] {
         match seen.open_beside(end) {

@@ -1,4 +1,4 @@
-use zoneward_sectors::scan::walk::{InUse, Walk, WalkItem, WalkOptions};
+use zoneward_sectors::scan::walk::{SqliteRole, Walk, WalkItem, WalkOptions};
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn a_database_of_any_name_is_copied() {
     for name in ["a?mode=rwc&x=%41#b", "ä b", "file:c", "d'\"\\e\n"] {
         left(src.path(), name);
         let seen = seen(src.path(), name.as_bytes());
-        assert_eq!(seen.in_use, Some(InUse::Database), "{name}");
+        assert_eq!(seen.in_use, Some(SqliteRole::Database), "{name}");
         let copies = SqliteCopier::new(home.path());
         let copy = copies.copy(&seen, &seen.open().unwrap(), false, &AtomicBool::new(false));
         let copy = copy.unwrap_or_else(|_| panic!("{:?}", copies.take_failed())).unwrap();

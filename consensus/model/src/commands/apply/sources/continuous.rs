@@ -10,7 +10,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow, leases};
 use crate::records::{Checkpoint, Layer, TaskState};
-use crate::sources::continuous::{ContinuousStep, KEEP_RANGE_S, MomentBase, SPANS_MAX, SourceCompaction};
+use crate::sources::continuous::{ContinuousStep, KEEP_RANGE_S, RecoveryPointBase, SPANS_MAX, SourceCompaction};
 
 pub fn keep_moments(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
     if !KEEP_RANGE_S.contains(&seconds) {
@@ -62,7 +62,8 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
             checkpoint.folds.push(SourceCompaction { source, layers: vec![*layer], runs: runs.clone() });
         }
         ContinuousStep::Read { read_ms, log } => {
-            task.base = Some(Box::new(MomentBase { id, node: change.node, read_ms: *read_ms, log: *log, taken: None }))
+            task.base =
+                Some(Box::new(RecoveryPointBase { id, node: change.node, read_ms: *read_ms, log: *log, taken: None }))
         }
     }
     change.rows.insert(StateRow::Checkpoint(id));
@@ -95,7 +96,7 @@ mod tests {
     use crate::commands::Command;
     use crate::records::{CheckpointKind, State};
     use crate::samples::{self as s, all_done};
-    use crate::sources::continuous::{FoldedRun, RunEnd};
+    use crate::sources::continuous::{CompactedRun, RunEnd};
 
     const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -105,7 +106,7 @@ mod tests {
         let step = |step| Command::Continuous { checkpoint: s::checkpoint(n), source: s::source(1), step };
         let (mut commands, own) = (s::backup(n, CheckpointKind::Incremental, 1, n == 1), n + 50);
         let (base, last) = (s::checkpoint(n), s::layer(own));
-        let run = FoldedRun { run: last, base, rank: 1, first: 0, next: 1, last, changed_ms: 1, spans: Vec::new() };
+        let run = CompactedRun { run: last, base, rank: 1, first: 0, next: 1, last, changed_ms: 1, spans: Vec::new() };
         let steps = [
             step(ContinuousStep::OpenFold { layer: s::layer(own) }),
             s::open_sector(own, n, false, 1),
@@ -121,14 +122,14 @@ mod tests {
     #[test]
     fn a_run_goes_beyond_a_fold_of_it_whatever_its_clock_says() {
         let end = RunEnd { base: s::checkpoint(1), rank: 5, next: 3 };
-        let read = MomentBase { id: s::checkpoint(2), node: s::node(), read_ms: 1000, log: None, taken: None };
-        let folded = MomentBase { taken: Some(end), ..read };
+        let read = RecoveryPointBase { id: s::checkpoint(2), node: s::node(), read_ms: 1000, log: None, taken: None };
+        let folded = RecoveryPointBase { taken: Some(end), ..read };
         for (rank, next, changed_ms, beyond) in
             [(5, 3, 2000, [true, false]), (5, 4, 10, [false, true]), (6, 1, 10, [false, true]), (4, 9, 10, [false; 2])]
         {
             let last = s::layer(1);
             let run =
-                FoldedRun { run: last, base: end.base, rank, first: 0, next, last, changed_ms, spans: Vec::new() };
+                CompactedRun { run: last, base: end.base, rank, first: 0, next, last, changed_ms, spans: Vec::new() };
             assert_eq!([read, folded].map(|base| base.is_behind(&run)), beyond, "{rank} {next}");
         }
     }

@@ -11,7 +11,7 @@ use zoneward_base::ids::{CheckpointId, CopyId, LayerId, NodeId, SourceId, Target
 use crate::commands::apply::checkpoints::{begin, carried};
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow, credentials_ok, leases, parallel};
 use crate::records::{CheckpointKind, Rewrite, Task, TaskState};
-use crate::sources::continuous::{FOLD, MomentBase, RunEnd, TimeSpan};
+use crate::sources::continuous::{FOLD, RecoveryPointBase, RunEnd, TimeSpan};
 use crate::sources::journals::{self, JournalRecord, RECORDS_MAX, RUNS_MAX, SearchedTargets, ZoneJournals};
 
 pub fn change(change: &mut StateChange<'_>, request: &journals::JournalChange) -> ApplyResult {
@@ -50,7 +50,7 @@ fn take(
     let task = task.ok_or(Refusal::State("the task"))?;
     layers.push(layer);
     task.layers = layers;
-    task.base = Some(Box::new(MomentBase { id, node: base.node, read_ms: at_ms, log, taken: Some(end) }));
+    task.base = Some(Box::new(RecoveryPointBase { id, node: base.node, read_ms: at_ms, log, taken: Some(end) }));
     task.as_of_ms = at_ms.min(change.now).max(task.as_of_ms);
     change.rows.insert(StateRow::Checkpoint(id));
     Ok(())

@@ -12,7 +12,7 @@ use zoneward_sources::ReadingDevice;
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::{DeviceRecords, LostItem, PrivateSettings};
 
-use super::{RemainingRows, steps};
+use super::{PendingRestorePlan, steps};
 use crate::text::escape::one_line;
 use crate::text::units::{bytes, show_path};
 
@@ -55,7 +55,12 @@ fn other_readers(records: &DeviceRecords, row: &PendingItem) -> Vec<String> {
     BTreeSet::from_iter(names).into_iter().cloned().collect()
 }
 
-pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &RemainingRows, row: &PendingItem) -> ConsentRequest {
+pub(super) fn wish(
+    zone: &Zone,
+    records: &DeviceRecords,
+    rest: &PendingRestorePlan,
+    row: &PendingItem,
+) -> ConsentRequest {
     let state = zone.state();
     let name = one_line(&show_path(&row.name));
     let mut details = Vec::new();

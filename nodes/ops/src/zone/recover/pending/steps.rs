@@ -31,7 +31,7 @@ use zoneward_sources::{ReadingDevice, admit};
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::{DeviceRecords, LostItem, PrivateSettings};
 
-use super::{RemainingRows, ReplacementUi, is_for, settle};
+use super::{PendingRestorePlan, ReplacementUi, is_for, settle};
 use crate::errors::convert::doubt_text;
 use crate::errors::{Failure, exit, table};
 use crate::health::issues::not_back_rows;
@@ -47,7 +47,7 @@ use crate::{OpContext, OpOutcome, mirrors, moments};
 
 struct Steps<'a> {
     zone: &'a mut Zone,
-    rest: &'a RemainingRows,
+    rest: &'a PendingRestorePlan,
     heir: &'a dyn ReplacementUi,
     /// The worst exit code so far.
     code: i32,
@@ -56,7 +56,7 @@ struct Steps<'a> {
 }
 
 /// Takes the steps that a person has agreed to. Returns the exit code.
-pub fn run(zone: &mut Zone, rest: &RemainingRows, heir: &dyn ReplacementUi) -> Result<i32, Failure> {
+pub fn run(zone: &mut Zone, rest: &PendingRestorePlan, heir: &dyn ReplacementUi) -> Result<i32, Failure> {
     crate::zone::recover::refuse_while_pending(zone.home.dir())?;
     if let Some(keys) = &rest.owner {
         zone.use_owner_keys(keys.clone());
@@ -182,12 +182,12 @@ pub(super) fn take_people(private: &PrivateSettings, heir: &dyn ReplacementUi) -
 }
 
 /// The newest state of a source: a recovery point, or else the newest backup.
-struct Newest {
+struct LatestSourceState {
     view: Option<ZoneAtTime>,
     backup: CheckpointId,
 }
 
-impl Newest {
+impl LatestSourceState {
     /// The zone and the checkpoint to read it from.
     fn of<'z>(&'z self, own: &'z Zone) -> (&'z Zone, CheckpointId) {
         match &self.view {
@@ -291,7 +291,7 @@ impl Steps<'_> {
     }
 
     /// Finds the newest state of a row's source, warns of its gaps and its corruption, and asks whether to undo that.
-    fn newest(&mut self, row: &PendingItem) -> Result<Newest, Failure> {
+    fn newest(&mut self, row: &PendingItem) -> Result<LatestSourceState, Failure> {
         let checkpoint = self.zone.state().find_checkpoint("latest")?.id;
         let when = moments::when(self.zone.state(), "latest", None)?;
         let name = path_of(&row.name).to_owned();
@@ -309,7 +309,7 @@ impl Steps<'_> {
         self.to_undo =
             ransomware::announce(self.heir, self.zone, checkpoint, view.as_ref(), &[&source_of(self.zone, row)?])?;
         self.to_undo.retain(|source| ransomware::wants_undo(self.heir, self.zone, source));
-        Ok(Newest { view, backup: checkpoint })
+        Ok(LatestSourceState { view, backup: checkpoint })
     }
 
     /// Restores a folder or a bucket in place. `false` if files are missing.
