@@ -59,7 +59,7 @@ fn a_source_that_another_device_adds_is_read_only_while_it_is_allowed() {
     let o = zone.run(NAS, &["backup"]);
     assert!(!o.status.success() && text(&o).contains("ZW-1418"), "{}", text(&o));
     assert!(is_stored(&zone, "own") && !is_stored(&zone, "private"));
-    assert!(zone.ok(NAS, &["status"]).contains(&format!("nobody has allowed {private} on laptop")));
+    assert!(zone.ok(NAS, &["status"]).contains(&format!("{private} has not been allowed on laptop")));
 
     zone.ok(LAPTOP, &["source", "allow", &private]);
     zone.ok(NAS, &["backup"]);
@@ -126,7 +126,7 @@ fn a_token_of_another_device_has_nothing_restored_or_looked_at_here() {
     until("the laptop knows the tokens and the backup", || (ask(&own, "restores", true).0 == 200).then_some(()));
     for (route, dry_run) in [("restores", false), ("restores", true), ("restore-previews", false)] {
         let (status, said) = ask(&foreign, route, dry_run);
-        assert!(status == 422 && said.contains("use a token that was made on this device"), "{status} {said}");
+        assert!(status == 422 && said.contains("use a token that was created on this node"), "{status} {said}");
     }
     assert_eq!(ask(&own, "restores", false).0, 202);
     until("the restore has begun", || to.exists().then_some(()));
@@ -138,7 +138,7 @@ fn another_device_does_not_end_write_only() {
     let letters = folder(&zone, "letters");
     zone.ok(LAPTOP, &["source", "add", &letters, "--write-only", "--copies", "1"]);
     allowed_here(&zone, NAS, &letters);
-    assert!(text(&zone.run(NAS, &["source", "set", &letters, "--zone-readable"])).contains("is typed there"));
+    assert!(text(&zone.run(NAS, &["source", "set", &letters, "--zone-readable"])).contains("run the same command on them"));
     until("the laptop knows of it", || {
         (zone.json(LAPTOP, &["source", "ls"])["sources"][0]["write_only"] == false).then_some(())
     });

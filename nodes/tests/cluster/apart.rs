@@ -41,7 +41,7 @@ fn backs_up(zone: &Zone, i: usize, day: u64) -> String {
 fn backs_up_aside(zone: &Zone, i: usize, day: u64) -> String {
     work(zone, day);
     let done = zone.run(i, &["--json", "backup", "--tag", "trip"]);
-    assert!(done.status.code() == Some(3) && text(&done).contains("do not know it yet"), "{}", text(&done));
+    assert!(done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"), "{}", text(&done));
     last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
 }
 
@@ -147,7 +147,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
         let mut recover = zone.command(home, &["recover", "--target", &disk, "--only-this-target", "--to", &to]);
         let done = recover.args(options).env("ZONEWARD_PASSPHRASE", &words).output().unwrap();
         assert!(done.status.success(), "{}", text(&done));
-        assert_eq!(text(&done).contains("third made a backup without"), options.is_empty(), "{}", text(&done));
+        assert_eq!(text(&done).contains("third made an offline backup"), options.is_empty(), "{}", text(&done));
         is_day(&zone, day, Path::new(&to));
     }
     made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 7, id, day));
@@ -220,7 +220,7 @@ fn the_sectors_of_an_unfinished_offline_backup_are_not_marked_as_unreferenced() 
     zone.start(0);
     let found = free_unreferenced(&zone, 0);
     assert!(found["writer_away"]["sectors"] == 1 && found["unmarked"]["sectors"] == 0, "{found}");
-    zone.fails(1, &["prune", "--unreferenced"], 4, "has not adopted yet");
+    zone.fails(1, &["prune", "--unreferenced"], 4, "has not imported yet");
 
     // The same holds for a node that a recovery has left outside the zone.
     zone.kill(0);
@@ -246,7 +246,7 @@ fn an_offline_backup_that_is_not_adopted_is_not_marked_as_unreferenced() {
     assert!(found["referenced"]["sectors"] == 3 && found["unmarked"]["sectors"] == 0, "{found}");
 
     flip_at(&record, 4200);
-    zone.fails(7, &["prune", "--unreferenced", "--apply"], 7, "describes an offline backup, and is damaged");
+    zone.fails(7, &["prune", "--unreferenced", "--apply"], 7, "describes an offline backup, is damaged");
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn the_removal_of_a_silent_device_names_the_targets_that_were_not_searched() {
     fs::rename(zone.path("target"), zone.path("drawer")).unwrap();
     zone.start(0);
     let said = || text(&zone.run(0, &["node", "remove", "laptop"]));
-    until_or_tell("it warns", || said().contains("not at hand here: first.").then_some(()), said);
+    until_or_tell("it warns", || said().contains("not available here: first.").then_some(()), said);
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn a_recovery_finds_a_offline_backup_under_a_secret_that_its_state_lacks() {
 
 fn aside(zone: &Zone, args: &[&str]) -> String {
     let done = zone.run(1, &[&["--json", "backup"], args].concat());
-    assert!(done.status.code() == Some(3) && text(&done).contains("do not know it yet"), "{}", text(&done));
+    assert!(done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"), "{}", text(&done));
     last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
 }
 
@@ -352,7 +352,7 @@ fn the_targets_are_searched_for_the_first_backup_of_a_device_without_a_source() 
     fs::rename(zone.path("target"), zone.path("drawer")).unwrap();
     zone.start(0);
     let said = || text(&zone.run(0, &["node", "remove", "laptop"]));
-    until_or_tell("it warns", || said().contains("not at hand here: first.").then_some(()), said);
+    until_or_tell("it warns", || said().contains("not available here: first.").then_some(()), said);
 }
 
 #[test]
@@ -495,7 +495,7 @@ fn a_clone_that_restarts_does_not_push_out_the_original_and_all_devices_name_it(
         let mut up = zone.command(9, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
         let _clone = Running(up.stdout(Stdio::null()).spawn().unwrap());
         until("the clone is refused", || {
-            text(&zone.run(9, &["status"])).contains("hears another machine").then_some(())
+            text(&zone.run(9, &["status"])).contains("has detected another machine").then_some(())
         });
         (0..3).for_each(|i| trouble(&zone, i, "device-doubled", true));
     }
@@ -518,7 +518,7 @@ fn corruption_on_a_trip_is_shown_and_undone_by_the_offline_backups() {
     let corrupted = backs_up_aside(&zone, LAPTOP, 3);
     trouble(&zone, LAPTOP, "sudden-change", true);
     let done = zone.run(LAPTOP, &["undo", "--apply"]);
-    assert!(done.status.code() == Some(3) && text(&done).contains("when the other devices answer"), "{}", text(&done));
+    assert!(done.status.code() == Some(3) && text(&done).contains("while the other nodes are reachable"), "{}", text(&done));
     assert_eq!(fs::read_to_string(source.join("0.txt")).unwrap(), "written on the trip");
     assert_eq!(letters::readable(&source), 99);
     signal(&zone, &[0, 1], thaw);

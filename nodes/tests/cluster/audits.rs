@@ -46,7 +46,7 @@ fn audits_find_damaged_and_lost_copies_and_the_daemon_replaces_them() {
     assert!(n >= 2);
     let _up = daemon(&b);
     let said = b.expect(0, &["schedule", "audits", "--every", "2s", "--read-all", "never", "--read-all-s3", "never"]);
-    assert!(said.contains("each copy is looked at once in 2.0 s"), "{said}");
+    assert!(said.contains("each copy is spot-checked every 2.0 s"), "{said}");
     let (one, two) = ("first".to_owned(), "target-2".to_owned());
     // One byte is flipped in a sector of the first target, another sector of the second is gone.
     let all = b.data_sectors();
@@ -215,7 +215,7 @@ fn a_copy_beyond_the_budget_is_read_over_two_months_and_repairs_and_restores_do_
     b.expect(0, &["target", "add", &url, "--credentials-file", "credentials", "--name", "server"]);
     b.expect(0, &["backup", "src", "--copies", "2"]);
     b.expect(0, &["schedule", "conditions", "--battery", "run", "--metered", "run"]);
-    b.says(0, &["target", "ls"], "audits read 0 B in the last 31 days, of a budget of 1.00 GiB");
+    b.says(0, &["target", "ls"], "audits read 0 B in the last 31 days; the budget is 1.00 GiB");
     b.expect(0, &["target", "set", "server", "--audit-budget", "64MiB"]);
     let one_of =
         |all: &Value, key: &str| all.as_array().unwrap().iter().find(|it| it[key] == "server").unwrap().clone();

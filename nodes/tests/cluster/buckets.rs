@@ -116,7 +116,7 @@ fn a_restore_in_place_keeps_each_object_that_no_backup_has() {
     let first = ["restore", "1", "dfs://photos", "--in-place"];
     assert_eq!(b.json(&[&first[..], &["--delete", "--dry-run"]].concat())["put_aside_count"], 2);
     assert_eq!(b.json(&[&first[..], &["--overwrite", "never"]].concat())["stayed"], 2);
-    b.says(0, &["restore", "1", "--in-place"], "only by itself");
+    b.says(0, &["restore", "1", "--in-place"], "must be restored in place separately");
     assert_eq!(s3.get("{edited,saved,added}").unwrap(), "newtwonew");
 
     let done = b.json(&[&first[..], &["--delete"]].concat());
@@ -234,5 +234,5 @@ fn unchanged_objects_from_before_the_upgrade_are_judged_by_their_content() {
     for n in 0..5 {
         garage.bucket.ask(&format!("mail{n}"), &["-T", &b.arg("noise")]).unwrap();
     }
-    b.says(0, &["backup"], "look ruined");
+    b.says(0, &["backup"], "look encrypted or damaged");
 }

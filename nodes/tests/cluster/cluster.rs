@@ -38,7 +38,7 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
     let made = zone.json(alive, &["backup"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(2), Some(true)), "{made}");
     // A new leader may be faster than the silence after which a node is told.
-    until("the dead node is told", || zone.ok(alive, &["status"]).contains("is not heard").then_some(()));
+    until("the dead node is told", || zone.ok(alive, &["status"]).contains("is unreachable").then_some(()));
 
     // It comes back and has it all.
     zone.start(dead);

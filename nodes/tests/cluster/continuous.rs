@@ -168,7 +168,7 @@ fn a_restore_warns_of_files_that_were_encrypted_under_new_names_but_not_of_renam
     let _up = daemon(&b);
     let warns = || {
         moment(&b);
-        restore(&b, None).1.contains("most files of backup 1 were deleted")
+        restore(&b, None).1.contains("most files of checkpoint 1 were deleted")
     };
     let files = ["src/work/film", "src/note"];
     for file in files {
@@ -226,14 +226,14 @@ fn a_torn_record_is_completed_and_a_changed_one_is_named() {
     drop(up);
 
     flip_at(&file, 200_000);
-    b.says(5, &["check", "--read-data"], "was changed");
+    b.says(5, &["check", "--read-data"], "was modified");
     journals(&b.path("target"))
         .iter()
         .filter(|other| **other != file)
         .for_each(|other| fs::remove_file(other).unwrap());
     burn(&b);
     let (code, said, files) = restore(&b, None);
-    assert!(code == 5 && said.contains("was changed") && files == whole.1, "{said}");
+    assert!(code == 5 && said.contains("was modified") && files == whole.1, "{said}");
     fs::write(&file, &bytes[..200_000]).unwrap();
     let (code, said, files) = restore(&b, None);
     assert!(code == 0 && files == whole.1, "{said}");
@@ -363,7 +363,7 @@ fn no_plain_backup_stands_in_for_a_moment() {
     b.expect(0, &["source", "set", "src", "--continuous"]);
     let assert_refused = |at: &str| {
         let (code, said, files) = restore(&b, Some(at));
-        assert!(code != 0 && files.is_empty() && said.contains("is not covered"), "{said}");
+        assert!(code != 0 && files.is_empty() && said.contains("has no recovery point for"), "{said}");
     };
     assert_refused(&later);
 
@@ -450,7 +450,7 @@ fn a_locked_database_rests_and_is_named() {
         "PRAGMA locking_mode=exclusive; PRAGMA journal_mode=wal; PRAGMA synchronous=off; CREATE TABLE t(x)",
     )
     .unwrap();
-    let is_named = || restore(&b, None).1.contains(&format!("lacks the last change of {}", b.arg("src/db")));
+    let is_named = || restore(&b, None).1.contains(&format!("does not include the last change to {}", b.arg("src/db")));
     let (writing, ended) = std::sync::mpsc::channel::<()>();
     let writer = std::thread::spawn(move || {
         let is_on = |_: &()| ended.recv_timeout(Duration::from_millis(2)) == Err(RecvTimeoutError::Timeout);
@@ -498,7 +498,7 @@ fn status_says_at_once_that_only_the_home_has_the_moments() {
     let b = bench();
     fs::rename(b.path("target"), b.path("away")).unwrap();
     let _up = daemon(&b);
-    let is_reported = || text(&b.run(&["status"])).contains("but no target has its changes since");
+    let is_reported = || text(&b.run(&["status"])).contains("are not on any target yet");
     until_or_tell("the warning", || is_reported().then_some(()), || text(&b.run(&["status"])));
     fs::rename(b.path("away"), b.path("target")).unwrap();
     until("its end", || (!is_reported()).then_some(()));

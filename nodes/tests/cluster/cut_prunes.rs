@@ -85,7 +85,7 @@ fn the_others_wait_for_a_device_that_was_pruning_its_own_source() {
     drain_others(&zone, 1, &["--undo"]);
     until("another device has tried", || {
         assert!(files(&zone).is_superset(&cut.sealed));
-        [1, 2].into_iter().find(|i| status(&zone, *i).contains("the prune waits up to a day"))
+        [1, 2].into_iter().find(|i| status(&zone, *i).contains("the prune is waiting, for up to a day"))
     });
     zone.start(PRUNER);
     assert_ends(&zone, 1, &cut);
@@ -96,7 +96,7 @@ fn a_offline_backup_with_dead_data_outlives_the_prune_that_ends_without_its_devi
     let mut zone = Zone::two("second");
     let cut = cut_prune(&mut zone, 1);
     write_file(&zone.path("source/back-again"), noise(4, PHOTO));
-    zone.fails(1, &["backup"], 3, "do not know it yet");
+    zone.fails(1, &["backup"], 3, "do not know about this backup yet");
     zone.kill(1);
     zone.start(PRUNER);
     until("the old sectors are gone", || files(&zone).is_disjoint(&cut.old).then_some(()));

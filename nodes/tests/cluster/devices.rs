@@ -67,7 +67,7 @@ fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
     }
     // Monday's backup may have begun a checkpoint for the laptop, which had only just gone. That one has read nothing.
     let said = zone.ok(0, &["backup"]);
-    assert!(said.contains("laptop is off: backed up when it is back"), "{said}");
+    assert!(said.contains("laptop is offline: will be backed up when it is online again"), "{said}");
     fs::write(dirs[1].join("travel"), "seen much").unwrap();
     zone.start(1);
     until("it is backed up by itself", || holds(&zone, 0, &dirs[1].join("travel")));
@@ -99,7 +99,7 @@ fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
     holds(&zone, 2, &desktop.join("new")).unwrap();
     // Only its open checkpoint will go on, so no backup of another kind is promised.
     let said = zone.ok(2, &["backup", "--full"]);
-    assert!(said.contains("this request is not remembered") && !said.contains("when it is back"), "{said}");
+    assert!(said.contains("this request was not queued") && !said.contains("when it is online again"), "{said}");
     ends(&asks.wait_with_output(), 0, "laptop");
     fs::write(&may, "").unwrap();
     zone.start(1);
@@ -145,7 +145,7 @@ fn a_device_reaches_no_target_only_while_no_device_has_one() {
     fs::write(laptop.join("new"), "later").unwrap();
     let here = zone.run(1, &["backup"]);
     assert_eq!(here.status.code(), Some(3), "{}", text(&here));
-    assert!(text(&here).contains("laptop reaches no target"), "{}", text(&here));
+    assert!(text(&here).contains("laptop cannot reach any target"), "{}", text(&here));
     fs::rename(zone.path("drawer"), zone.path("own0/usb")).unwrap();
     until("it is backed up by itself", || holds(&zone, 0, &laptop.join("new")));
 }
@@ -158,7 +158,7 @@ fn a_schedule_of_a_device_that_is_off_waits_and_one_of_a_device_without_a_target
     zone.kill(2);
     until("the zone misses the desktop", || {
         let made = zone.run(0, &["backup", desktop.to_str().unwrap(), "--node", "desktop"]);
-        text(&made).contains("desktop is off").then_some(())
+        text(&made).contains("desktop is offline").then_some(())
     });
     for (name, source) in [("a", &desktop), ("b", &laptop)] {
         let of = ["--source", source.to_str().unwrap(), "--idle-wait", "0"];
@@ -184,7 +184,7 @@ fn no_folder_is_stored_as_another_devices() {
     zone.ok(0, &["backup", path, "--node", "laptop"]);
     holds(&zone, 0, &laptop.join("new")).unwrap();
     zone.kill(1);
-    zone.fails(0, &["backup", path, "--node", "laptop"], 3, "laptop is off");
+    zone.fails(0, &["backup", path, "--node", "laptop"], 3, "laptop is offline");
     // Nor without a daemon, when nobody could ask the other.
     let address = zone.nodes(0).iter().find(|n| n["this"] == true).unwrap()["address"].as_str().unwrap().to_owned();
     zone.kill(0);
@@ -214,7 +214,7 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
     let said = until("the zone misses them", || {
         let o = zone.run(0, &["backup"]);
         assert!(matches!(o.status.code(), Some(1 | 3)), "{}", text(&o));
-        Some(text(&o)).filter(|said| said.contains("do not know it yet"))
+        Some(text(&o)).filter(|said| said.contains("do not know about this backup yet"))
     });
     assert!(said.contains("second") && said.contains("third"), "{said}");
     zone.fails(0, &["backup", dir.to_str().unwrap(), "--copies", "1"], 1, "ZW-2031");

@@ -45,7 +45,7 @@ fn following_the_advice_makes_a_new_zone_well() {
     set_mode(b.path("zone"), 0o755);
     let checks = doctor(&b);
     assert_eq!(open(&checks), ["no-service", "home-open", "kit-in-home", "nobody-told"]);
-    b.says(3, &["--lang", "zh", "doctor"], "注意    恢复套件仍在本机");
+    b.says(3, &["--lang", "zh", "doctor"], "留意    恢复套件仍在本机");
 
     let chmod = find(&checks, "home-open").unwrap()["commands"][0].as_str().unwrap();
     assert!(std::process::Command::new("sh").args(["-c", chmod]).status().unwrap().success());
@@ -102,11 +102,11 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
     assert!(checks.iter().any(|c| c["check"] == "target" && c["verdict"] == "well"), "{}", text(&done));
 
     let mut told = BufReader::new(other.stderr.as_mut().unwrap()).lines();
-    assert!(told.any(|line| line.unwrap().contains("the daemon does not answer; waiting")));
+    assert!(told.any(|line| line.unwrap().contains("the daemon does not respond; waiting")));
     // Hours of commands fill its queue.
     let address = SockAddr::unix(b.path("zone/zoneward.sock")).unwrap();
     while Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).unwrap().connect(&address).is_ok() {}
-    b.says(3, &["doctor"], "the daemon does not answer");
+    b.says(3, &["doctor"], "the daemon does not respond");
     b.says(0, &["up", "--check"], "can read this zone");
     thaw(&up);
     let rest: Vec<String> = told.map(Result::unwrap).collect();

@@ -79,18 +79,18 @@ fn the_paper_alone_brings_two_computers_back() {
     let mut recover = zone.command(2, &["recover", "--target", &url, "--api", "off"]);
     recover.env_remove("ZONEWARD_PASSPHRASE");
     let mut person = Terminal::start(recover);
-    person.between("login code", ": ");
+    person.between("credentials code", ": ");
     login.lines().for_each(|line| person.type_line(line));
     let rows: Vec<_> = words.split(' ').collect::<Vec<_>>().chunks(4).map(|row| row.join("，")).collect();
     person.type_secret("24 words", &rows[0]);
-    person.type_secret("from number 5", &rows[1..].join("\n"));
-    assert_eq!(person.between("as on the recovery kit: ", "\r"), fingerprint);
-    person.between("Which device", ":");
+    person.type_secret("starting with word 5", &rows[1..].join("\n"));
+    assert_eq!(person.between("(should match the recovery kit): ", "\r"), fingerprint);
+    person.between("Which node", ":");
     person.type_line(&nas);
-    person.between("Choose a passphrase", "[y/N]");
+    person.between("Set a passphrase", "[y/N]");
     person.type_line("y");
-    ["new passphrase", "the same once more"].iter().for_each(|prompt| person.type_secret(prompt, "pass phrase"));
-    person.between("old places", "[y/N]");
+    ["new passphrase", "the same one again"].iter().for_each(|prompt| person.type_secret(prompt, "pass phrase"));
+    person.between("original locations?", "[y/N]");
     person.type_line("y");
     let agree = |person: &mut Terminal, source: &Path| {
         assert_eq!(person.between("--before ", "\r"), format!("touch {}.ran", source.display()));
@@ -102,7 +102,7 @@ fn the_paper_alone_brings_two_computers_back() {
         person.between(row, "\r");
         person.between("zoneward ", "\r").split(' ').skip(2).map(str::to_owned).collect::<Vec<_>>()
     };
-    let (invite, drop_burnt) = (step("laptop is not back yet"), step("if it was destroyed"));
+    let (invite, drop_burnt) = (step("laptop is not yet restored"), step("if it was destroyed"));
     assert_eq!(person.exit_code(), Some(0));
     assert_same(&sources[0].with_extension("before"), &sources[0]);
     assert!(!sources[1].exists() && has(&zone, 2, "target-missing") && !has(&zone, 2, "login-unprinted"));
@@ -115,7 +115,7 @@ fn the_paper_alone_brings_two_computers_back() {
     let code = format!("zw1-{}", inviting.between("zw1-", "\r"));
     let mut joining = Terminal::start(zone.command(3, &["join", "--restore", &code]));
     agree(&mut joining, &sources[1]);
-    joining.between("nothing is left", "back");
+    joining.between("nothing is left", "to restore");
     assert_eq!([inviting.exit_code(), joining.exit_code()], [Some(0); 2]);
     assert_same(&sources[1].with_extension("before"), &sources[1]);
     zone.start(3);
@@ -165,11 +165,11 @@ fn the_heir_of_a_corrupted_device_is_offered_the_undo() {
     zone.ok(0, &["node", "mark-faulty", "laptop"]);
     let (code, mut invite) = zone.invite(0, "laptop", &["--as", "laptop"]);
     let mut person = Terminal::start(zone.command(2, &["join", "--restore", &code]));
-    for question in ["allow these commands", "their good versions?"] {
+    for question in ["allow these commands", "Restore the good versions"] {
         person.between(question, "[y/N]");
         person.type_line("y");
     }
-    person.between("the alarm has ended", "nothing is left");
+    person.between("cleared the alarm", "nothing is left");
     assert!(person.exit_code() == Some(0) && invite.wait().unwrap().success());
     assert_eq!(letters::readable(&folder), 100);
 }

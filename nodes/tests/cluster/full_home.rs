@@ -62,7 +62,7 @@ fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_space() {
     assert_eq!(get(api, "/api/v1/zone").map(|a| a.0), Some(503));
     assert!(up.0.try_wait().unwrap().is_none(), "it stays");
     let said = || fs::read_to_string(&told).unwrap();
-    for part in ["is full", "when there is room"] {
+    for part in ["is full", "when space is available"] {
         until_or_tell(part, || said().contains(part).then_some(()), said);
     }
 

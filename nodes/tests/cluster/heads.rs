@@ -107,10 +107,10 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
         // Alone it can only make a head that nobody vouches for: nothing is chosen for the owner.
         (forged(json!([third]), Value::Null, &all[..1]), 4, "ZW-1666"),
         // In the name of those who voted, or vote, most of them are needed.
-        (forged(voters.clone(), before.clone(), &all[..1]), 0, "no valid data of this zone"),
-        (forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]), 0, "no valid data of this zone"),
+        (forged(voters.clone(), before.clone(), &all[..1]), 0, "no valid data for this zone"),
+        (forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]), 0, "no valid data for this zone"),
         // With the keys of two of the three it would have been enough, before the new generation.
-        (forged(voters, before, &all), 0, "no longer speak for the zone"),
+        (forged(voters, before, &all), 0, "no longer authorised to sign for the zone"),
     ]
     .into_iter()
     .enumerate()
@@ -124,7 +124,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     let (got, said) = recover(&zone, 20, &words);
     assert_eq!(got, 0, "{said}");
     assert!(
-        !said.contains("believed") && !said.contains("no longer") && !said.contains("most of its voters"),
+        !said.contains("believed") && !said.contains("no longer") && !said.contains("a quorum agreed"),
         "{said}"
     );
     let out = zone.path("out");
@@ -182,7 +182,7 @@ fn a_target_that_was_set_back_is_named_and_gets_the_newest_head_anew() {
     let n = |bytes: &[u8]| payload(&serde_json::from_slice(bytes).unwrap())["n"].as_u64().unwrap();
     let newest = n(&heads[1]);
     for (shows, says) in
-        [(Some(heads[0].clone()), "older than"), (Some(b"{}".to_vec()), "no head of the zone"), (None, "no head, in")]
+        [(Some(heads[0].clone()), "older than"), (Some(b"{}".to_vec()), "not a head record of this zone"), (None, "no head record, although")]
     {
         zone.kill(0);
         match shows {
@@ -194,7 +194,7 @@ fn a_target_that_was_set_back_is_named_and_gets_the_newest_head_anew() {
         until(says, || misshown(&zone).filter(|what| what.contains(says)));
         until("it shows the newest head", || fs::read(pointer(&target)).ok().filter(|b| b.len() > 2 && n(b) == newest));
         let status = zone.ok(0, &["status"]);
-        assert!(status.contains("target first showed") && status.contains(says), "{status}");
+        assert!(status.contains("target first returned") && status.contains(says), "{status}");
     }
     zone.ok(0, &["check"]);
 }

@@ -25,6 +25,6 @@ fn a_supposed_loss_names_all_that_goes_and_gives_no_advice() {
     assert_eq!((&after["targets"], &after["reliability"]["number"]), (&json!(["first"]), &json!(7)));
     assert_eq!(after["today"]["reliability"], b.status()["reliability"]["number"]);
     let said = b.expect(0, &["status", "--without", "first"]);
-    assert!(said.contains("availability 6 of 7") && !said.contains("zoneward"), "{said}");
-    b.says(1, &["status", "--without", "nobody"], "no device and no target");
+    assert!(said.contains("availability rating 6 of 7") && !said.contains("zoneward"), "{said}");
+    b.says(1, &["status", "--without", "nobody"], "no node or target");
 }

@@ -18,7 +18,7 @@ fn invite(zone: &Zone) -> (Terminal, String) {
 #[track_caller]
 fn arrive(zone: &Zone, node: usize, host: &mut Terminal, code: &str) -> (Terminal, String) {
     let mut device = Terminal::start(zone.command(node, &["join", code]));
-    let words = device.between("this device shows: ", "\r");
+    let words = device.between("this computer shows: ", "\r");
     assert_eq!((host.between(" shows: ", "\r"), words.split(' ').count()), (words.clone(), 3));
     host.between("same words?", "[y/N]");
     (device, words)
@@ -31,7 +31,7 @@ fn a_device_comes_in_only_after_a_person_has_confirmed_its_words() {
     let (mut stranger, words) = arrive(&zone, 1, &mut host, &code);
     let second = zone.run(2, &["join", &code]);
     let said = text(&second);
-    assert!(!second.status.success() && said.contains("another device came") && !said.contains(&words), "{said}");
+    assert!(!second.status.success() && said.contains("another computer used this invite") && !said.contains(&words), "{said}");
     host.type_line("");
     assert!(host.exit_code() != Some(0) && stranger.exit_code() != Some(0));
     assert!(!zone.home(1).join("secrets/zone-secret").exists() && zone.nodes(0).len() == 1);
@@ -39,7 +39,7 @@ fn a_device_comes_in_only_after_a_person_has_confirmed_its_words() {
 
     let (mut host, code) = invite(&zone);
     drop(arrive(&zone, 2, &mut host, &code));
-    host.between("that device has left", "valid");
+    host.between("that computer has disconnected", "valid");
     let (mut device, _) = arrive(&zone, 3, &mut host, &code);
     assert_eq!(zone.nodes(0).len(), 1);
     host.type_line("y");

@@ -96,7 +96,7 @@ fn the_last_work_of_a_dead_laptop_moves_with_the_backups_and_the_laptop_goes_on_
     write_file(&zone.path("other/file"), "other");
     zone.ok(NAS, &["backup", &path(&zone, "other")]);
     until("both targets have the newest head", || state(&zone).up_to_date().iter().nth(1).copied());
-    zone.fails(NAS, &["target", "remove", &old], 4, "the only copy of the last moments of laptop");
+    zone.fails(NAS, &["target", "remove", &old], 4, "the only copy of the last recovery points of laptop");
     zone.ok(NAS, &["target", "evacuate", &old]);
     until("the removal", || zone.run(NAS, &["target", "remove", &old]).status.success().then_some(()));
     fs::rename(zone.path("target"), zone.path("sold")).unwrap();
@@ -165,7 +165,7 @@ fn what_a_device_records_before_it_hears_that_its_source_has_moved_is_marked() {
     until("the laptop covers that time", || (zone.run(LAPTOP, &then).stdout == b"stale").then_some(()));
     shut_down(&mut zone, LAPTOP);
     let told = zone.run(NAS, &then);
-    assert!(told.stdout == b"stale" && text(&told).contains("is from its former device"), "{}", text(&told));
+    assert!(told.stdout == b"stale" && text(&told).contains("is from its previous node"), "{}", text(&told));
     assert_eq!(note(&zone, NAS, "latest"), "live");
 }
 
@@ -199,23 +199,23 @@ fn a_journal_that_is_gone_from_its_target_is_damage_and_is_replaced() {
     let zone = with_folder_on(NAS);
     save(&zone, NAS, "before");
     until("its record", || state(&zone).waiting_journals().any(|journal| !journal.on.is_empty()).then_some(()));
-    assert!(!zone.ok(NAS, &["check"]).contains("on its device too"));
-    assert!(zone.ok(LAPTOP, &["check"]).contains("on its device too"));
+    assert!(!zone.ok(NAS, &["check"]).contains("on its node too"));
+    assert!(zone.ok(LAPTOP, &["check"]).contains("on its node too"));
     journals(&zone.path("target")).iter().for_each(|journal| fs::remove_file(journal).unwrap());
-    zone.fails(NAS, &["check"], 5, "is gone from");
+    zone.fails(NAS, &["check"], 5, "is missing from");
     until("a backup has its moments", || (stored_note(&zone) == "before").then_some(()));
     zone.ok(NAS, &["check"]);
 }
 
 #[test]
 fn the_time_of_an_emptied_journal_is_not_called_covered() {
-    const LOST: &str = "no target has a whole journal";
+    const LOST: &str = "no target has a complete journal";
     let mut zone = with_folder(Zone::new(), NAS);
     save(&zone, NAS, "saved");
     let source = state(&zone).sources.into_values().find(|source| source.continuous).unwrap();
     shut_down(&mut zone, NAS);
     let covered =
-        || zone.ok(NAS, &["status", "--all"]).lines().find(|line| line.contains("is covered")).map(String::from);
+        || zone.ok(NAS, &["status", "--all"]).lines().find(|line| line.contains("has recovery points from")).map(String::from);
     let before = covered();
     journals(&zone.path("target")).iter().for_each(|journal| fs::write(journal, "").unwrap());
     zone.fails(NAS, &["check"], 5, "journal");

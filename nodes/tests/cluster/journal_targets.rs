@@ -84,7 +84,7 @@ fn a_lender_deletes_a_journal_only_after_a_backup_has_taken_its_moments() {
     fs::write(zone.path("new"), noise(1, 1_500_000)).unwrap();
     fs::rename(zone.path("new"), dir.join("a")).unwrap();
     let (id, _) = until("the record", || journals()?.into_iter().find(|(_, len)| *len > 1_500_000));
-    until("a refusal", || disk.journals().delete(usb.alias, id).unwrap_err().to_string().find("no backup holds"));
+    until("a refusal", || disk.journals().delete(usb.alias, id).unwrap_err().to_string().find("not in any checkpoint"));
     // The journal may get one more moment while a backup is made.
     until("the journal is deleted", || {
         zone.ok(1, &["backup"]);

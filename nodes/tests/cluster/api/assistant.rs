@@ -105,7 +105,7 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
     let new = format!("passphrase={PASSPHRASE}&again={PASSPHRASE}&thin=on");
     for (fields, words) in [
         ("passphrase=password1234&again=password1234", "too easy to guess"),
-        (&format!("passphrase={PASSPHRASE}&again=other"), "The two differ"),
+        (&format!("passphrase={PASSPHRASE}&again=other"), "passphrases do not match"),
         (&format!("{new}&disk={}", dir.path().display()), "no longer mounted"),
     ] {
         assert!(says(&a.form(&cookie, "/new", fields), words), "{words}");
@@ -119,7 +119,7 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
     // The kit is older than the target.
     d.ok(&["target", "add", dir.path().join("usb").to_str().unwrap()]);
     let mut words = words_of(&body(&a.page(&cookie, "/sheets")));
-    assert!(says(&prove(&a, &cookie, &vec!["other".into(); 24]), "another word"));
+    assert!(says(&prove(&a, &cookie, &vec!["other".into(); 24]), "does not match the kit"));
     assert_eq!(kit_issues(&d), ["kit-in-home"]);
     assert!(says(&a.page(&cookie, "/kit"), r#"href="./folders">Remind me later"#));
     assert!(says(&a.page(&cookie, "/"), "The recovery kit is still on"));
@@ -133,7 +133,7 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
     words = words_of(&body(&a.page(&cookie, "/sheets")));
     assert_eq!((prove(&a, &cookie, &words).status, kit_issues(&d).len()), (303, 0));
 
-    assert!(says(&a.form(&cookie, "/folders", "other=letters"), "begins with /"));
+    assert!(says(&a.form(&cookie, "/folders", "other=letters"), "starting with /"));
     assert_eq!(a.form(&cookie, "/folders", &format!("folder={}&other=/no/such", d.source("letters"))).status, 422);
     assert_eq!(d.answer_of(&["source", "ls"])["sources"][0], Value::Null);
     a.takes(&cookie, "/folders", &format!("other={}", d.source("letters")));
@@ -146,12 +146,12 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
     let to_console = a.page(&cookie, "/console?next=phones");
     assert_eq!(d.enter(led_to(&to_console).1.split(['=', '&']).nth(1).unwrap()).status, 303);
 
-    assert!(says(&a.form(&cookie, "/invite", "name=laptop&secret=wrong"), "does not open"));
+    assert!(says(&a.form(&cookie, "/invite", "name=laptop&secret=wrong"), "does not unlock"));
     for (home, is_ours) in [("stranger", false), ("laptop", true)] {
         let (b, theirs) = assistant(&dir, home);
         a.takes(&cookie, "/invite", &format!("name=laptop&secret={PASSPHRASE}"));
         let code = format!("zw1-{}", between(&a.page(&cookie, "/invitation"), "zw1-", "<"));
-        assert!(says(&b.form(&theirs, "/join", &format!("code={}", &code[..60])), "Paste the whole"));
+        assert!(says(&b.form(&theirs, "/join", &format!("code={}", &code[..60])), "Paste the complete"));
         b.takes(&theirs, "/join", &format!("code=Dear+Bo,%0A{code}"));
         let shown = |page| between(&page, r#"class="words">"#, "</p>");
         let asked = a.comes_to(&cookie, "/invitation", "show these words");
@@ -189,23 +189,23 @@ fn the_kit_and_one_target_bring_the_files_back() {
     assert!(says(&wrong, "word 1 is not") && says(&wrong, &format!("{last_words}</textarea>")), "{}", body(&wrong));
     assert!(!says(&open(disk, "a+wrong+passphrase"), "a wrong passphrase"));
     let cut = open("zwt1-cut", &words);
-    assert!(says(&cut, "no whole login code") && says(&cut, "zwt1-cut</textarea>") && !says(&cut, &last_words));
+    assert!(says(&cut, "not a folder or a complete login code") && says(&cut, "zwt1-cut</textarea>") && !says(&cut, &last_words));
     assert_eq!(a.takes(&cookie, "/return", ""), "./loss");
     let found = open(disk, &words);
-    assert!(says(&found, "Your backups are here") && says(&found, &folder), "{}", body(&found));
+    assert!(says(&found, "Found your backups") && says(&found, &folder), "{}", body(&found));
     assert!(!dir.path().join("new/zone.redb").exists());
     a.takes(&cookie, "/return", &format!("replaces={}", between(&found, r#"name="replaces" value=""#, "\"")));
-    a.comes_to(&cookie, "/return", "Your files are back");
+    a.comes_to(&cookie, "/return", "Your files were restored");
     assert_eq!(fs::read_to_string(format!("{folder}/file")).unwrap(), "the content of letters");
     assert_ne!(a.answer_of(&["source", "ls"])["sources"][0], Value::Null);
-    assert!(!says(&a.page(&cookie, "/"), "back yet"));
+    assert!(!says(&a.page(&cookie, "/"), "not yet restored"));
     a.ok(&["backup"]);
 
     let new = format!("passphrase={PASSPHRASE}&again={PASSPHRASE}");
     let refused = a.form(&cookie, "/passphrase", &format!("secret=the+old+passphrase&{new}"));
-    assert!(says(&refused, "does not open") && says(&refused, "<textarea"), "{}", body(&refused));
+    assert!(says(&refused, "does not unlock") && says(&refused, "<textarea"), "{}", body(&refused));
     for secret in [&*words, PASSPHRASE] {
-        assert!(says(&a.form(&cookie, "/passphrase", &format!("secret={secret}&{new}")), "passphrase is set"));
+        assert!(says(&a.form(&cookie, "/passphrase", &format!("secret={secret}&{new}")), "Your passphrase was changed"));
     }
 }
 
@@ -222,15 +222,15 @@ fn a_computer_in_the_place_of_another_gets_its_files_back() {
 
     let (a, cookie) = assistant(&dir, "heir");
     for page in ["/", "/folders"] {
-        a.comes_to(&cookie, page, "Not everything is back yet on <");
+        a.comes_to(&cookie, page, "Some items are not yet restored on <");
     }
-    a.comes_to(&cookie, "/rest", "in place, put aside the files that this would replace");
+    a.comes_to(&cookie, "/rest", "in place, move aside the files that this would replace");
     a.takes(&cookie, "/rest/agree", "");
-    a.comes_to(&cookie, "/rest/work", "This step has ended");
-    a.comes_to(&cookie, "/rest", "Everything is back");
+    a.comes_to(&cookie, "/rest/work", "This step is finished");
+    a.comes_to(&cookie, "/rest", "Everything is restored");
     assert_eq!(fs::read_to_string(format!("{folder}/file")).unwrap(), "the content of letters");
     until("the next backup", || {
         heir.run(&["cat", "latest", &format!("{folder}/.bashrc")]).status.success().then_some(())
     });
-    assert!(!says(&a.page(&cookie, "/"), "back yet"));
+    assert!(!says(&a.page(&cookie, "/"), "not yet restored"));
 }

@@ -151,7 +151,7 @@ fn patterns_that_fit_nothing_are_told() {
     let made = d.send("POST", "/api/v1/sources", &key, Some(&ask));
     let warnings = made.ok(201)["warnings"].clone();
     let right = format!("the pattern /secret would match only if written as {path}/secret");
-    assert_eq!(warnings, json!([right, "nothing matches these patterns now: *.tmp"]));
+    assert_eq!(warnings, json!([right, "these patterns currently match nothing: *.tmp"]));
     // Whoever missed the answer hears it again.
     assert_eq!(d.send("POST", "/api/v1/sources", &key, Some(&ask)).ok(201)["warnings"], warnings);
     let at = made.header("location").unwrap();
@@ -161,6 +161,6 @@ fn patterns_that_fit_nothing_are_told() {
         d.change("PATCH", &t, at, &d.etag(&t, at), Some(&ask)).ok(200)["warnings"].clone()
     };
     // Once is enough for each pattern.
-    assert_eq!(set(json!(["*.tmp", "*.old"])), json!(["nothing matches these patterns now: *.old"]));
+    assert_eq!(set(json!(["*.tmp", "*.old"])), json!(["these patterns currently match nothing: *.old"]));
     assert_eq!(set(json!(["file"])), json!([]));
 }

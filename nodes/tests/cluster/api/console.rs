@@ -128,7 +128,7 @@ fn init_gives_a_terminal_a_link_that_works_once_up_runs() {
         init
     };
     let logged = text(&init("logged").output().unwrap());
-    assert!(logged.contains("zoneward ui") && !logged.contains("code="), "{logged}");
+    assert!(logged.contains("Next steps:") && !logged.contains("code="), "{logged}");
     let mut terminal = Terminal::start(init("home"));
     let code = terminal.between(&format!("http://{address}/login?code="), "\r");
     assert_eq!(terminal.exit_code(), Some(0));
@@ -142,7 +142,7 @@ fn init_gives_a_terminal_a_link_that_works_once_up_runs() {
     // Whoever has the address would get the code.
     let mut other = command(&d.dir.path().join("other"), &["init"]);
     other.env("ZONEWARD_API", &address);
-    assert!(!Terminal::start(other).between("zone", "next:").contains("code="));
+    assert!(!Terminal::start(other).between("zone", "Next steps:").contains("code="));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn only_named_hosts_are_answered_and_they_never_count_as_this_device() {
     let missing = dir.path().join("missing.pem");
     let missing = missing.to_str().unwrap();
     for (args, number) in [
-        (&["ui"][..], "no daemon runs"),
+        (&["ui"][..], "no daemon is running"),
         (&["up", "--api", "off", "--host", "https://backup.example.org"], "ZW-3024"),
         (&["up", "--api", "off", "--tls", "7443"], "ZW-3102"),
         (&["up", "--api", "off", "--tls", "127.0.0.1:0", "--tls-cert", missing, "--tls-key", missing], "ZW-3023"),

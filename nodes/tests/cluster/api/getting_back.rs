@@ -77,8 +77,8 @@ fn a_preview_is_text_or_a_photo_by_its_content_and_never_a_page() {
     );
     assert!(photo.head.contains("content-security-policy: sandbox") && photo.head.contains("default-src 'none'"));
     let cut = get("preview", "long");
-    assert!(says(&cut, "This is the beginning") && cut.body.len() < 40_000 && !says(&cut, "\u{fffd}"));
-    assert!(says(&get("preview", "zip"), "Only photos, films, PDF files and plain text"));
+    assert!(says(&cut, "Only the beginning is shown") && cut.body.len() < 40_000 && !says(&cut, "\u{fffd}"));
+    assert!(says(&get("preview", "zip"), "only for photos, videos, PDF files and plain text"));
     assert_eq!([get("preview", "none").status, get("preview", "").status], [404, 422]);
 }
 
@@ -125,7 +125,7 @@ fn an_archive_has_a_folders_files_under_safe_names_and_lists_what_it_lacks() {
     crate::support::flip_at(sector, 5 << 19);
     let damaged = unpacked(&get(&format!("{source}/sub")));
     let notes = String::from_utf8_lossy(&damaged.last().unwrap().1);
-    assert!(notes.contains("cannot be read from the backup.\n\nlarge: "), "{notes}");
+    assert!(notes.contains("cannot be read from the checkpoint.\n\nlarge: "), "{notes}");
     assert!(damaged.iter().all(|(name, _)| name != "sub/large"));
     assert!(damaged.iter().any(|(name, content)| name == "sub/linked2" && content == b"the content of docs"));
 }
@@ -168,7 +168,7 @@ fn the_parts_of_a_folder_open_alone_stay_the_same_and_add_up_to_the_whole() {
     let page = |query: &str| super::people::settled(&d, &cookie, &format!("/files/parts?{query}"));
     assert!(led_to(&page(&format!("of={source}&on=1"))).1.contains("files/archive?"), "a small folder comes at once");
     assert!(led_to(&page(&format!("{asked}&on=latest"))).1.contains("&on=2&"), "the address names its backup");
-    assert!(says(&page(&format!("{asked}&on=1")), "comes in 4 parts"));
+    assert!(says(&page(&format!("{asked}&on=1")), "is split into 4 parts"));
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_version_goes_back_to_its_place_and_the_newer_file_is_kept_although_a_backup
     fs::write(&file, "newer").unwrap();
     d.ok(&["backup"]);
     let (_, page) = d.put_back(&cookie, &file, 1);
-    assert!(says(&page, "Your files are back") && says(&page, ".zoneward-kept-"));
+    assert!(says(&page, "Your files were restored") && says(&page, ".zoneward-kept-"));
     assert_eq!([fs::read_to_string(&file).unwrap(), kept_file(&source)], ["the content of docs", "newer"]);
     fs::remove_dir_all(&source).unwrap();
     d.put_back(&cookie, &file, 2);
@@ -189,7 +189,7 @@ fn a_version_goes_back_to_its_place_and_the_newer_file_is_kept_although_a_backup
     let refused = |path: &str| d.form(&cookie, &format!("/restores/back?path={path}"), "on=1");
     assert_eq!(["/", "", &format!("{source}/../x"), &format!("{source}2")].map(|path| refused(path).status), [422; 4]);
     d.ok(&["source", "disallow", &source]);
-    assert!(says(&refused(&file), "only into a folder that this device backs up"));
+    assert!(says(&refused(&file), "only to a folder that this node backs up"));
 }
 
 #[test]
@@ -202,14 +202,14 @@ fn another_device_puts_files_back_only_while_its_own_console_allows_it() {
     fs::write(&file, "newer").unwrap();
     until("the row names its computer", || says(&d.page(&here, "/activity"), ">laptop<").then_some(()));
     let is_refused =
-        || says(&d.form(&here, &format!("/restores/back?path={file}"), "on=1"), "lets no other device put files back");
+        || says(&d.form(&here, &format!("/restores/back?path={file}"), "on=1"), "does not allow restores that are started");
     assert_eq!(d.form(&here, "/devices/here/put-back", "others=yes").status, 303);
     assert!(is_refused(), "a device allows it only for itself");
     assert_eq!(fs::read_to_string(&file).unwrap(), "newer");
 
     assert_eq!(laptop.form(&there, "/devices/here/put-back", "others=yes").status, 303);
     let (address, page) = d.put_back(&here, &file, 1);
-    assert!(says(&page, "Your files are back") && says(&page, ">laptop<"));
+    assert!(says(&page, "Your files were restored") && says(&page, ">laptop<"));
     assert_eq!([fs::read_to_string(&file).unwrap(), kept_file(&source)], ["the content of docs", "newer"]);
     let own = address.split('?').next().unwrap();
     assert_eq!([d.page(&here, own).status, laptop.page(&there, own).status], [404, 200], "the laptop did the work");

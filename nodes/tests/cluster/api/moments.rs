@@ -63,7 +63,7 @@ fn another_device_shows_the_covered_times_and_restores_one() {
             Some(format!("/{}", address.trim_start_matches(['.', '/']).replace("&amp;", "&")))
         })
     };
-    let line = format!("{}?time={time}", link("/files", "Choose a moment"));
+    let line = format!("{}?time={time}", link("/files", "Choose a recovery point"));
     let files = link(&line, "Choose files");
     assert_eq!(other.page(&cookie, &link(&files, "Download")).body, b"draft");
     let to = d.dir.path().join("by-page");
@@ -157,5 +157,5 @@ fn a_restart_adds_no_change_to_the_line_of_time() {
     let line = until(&route, || Some(d.get(&t, &route)).filter(|a| a.status != 202)).ok(200);
     let saves = line["changes"].as_array().unwrap().iter().map(|change| change["written"].as_u64().unwrap());
     assert_eq!(saves.sum::<u64>(), 2, "{line}");
-    assert!(d.get(&t, "/api/v1/files?on=3/4/2020").ok(422).to_string().contains("two times"));
+    assert!(d.get(&t, "/api/v1/files?on=3/4/2020").ok(422).to_string().contains("is ambiguous"));
 }

@@ -152,7 +152,7 @@ fn every_route_is_tried_in_every_role() {
                 // The router reads an escaped letter as the letter.
                 let spelled = format!("{}%{:x}", &path[..path.len() - 1], path.as_bytes()[path.len() - 1]);
                 let answer = if method == "GET" { d.page(&cookie, &spelled) } else { d.form(&cookie, &spelled, "") };
-                assert!(says(&answer, "ZW-3025") || says(&answer, "o page has this address"), "{who}: {spelled}");
+                assert!(says(&answer, "ZW-3025") || says(&answer, "no page at this address"), "{who}: {spelled}");
             }
             if ["/account/out", "/browsers/lock"].contains(&path.as_str()) {
                 cookie = sign_in();
@@ -253,7 +253,7 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
     assert_eq!(fs::read_to_string(format!("{ann}/letter.txt")).unwrap(), "Dear Bo");
     let audit_log = String::from_utf8_lossy(&d.page(&owner, "/deeds").body).into_owned();
     let newest = audit_log.split("<tr>").nth(1).unwrap();
-    assert!(["Ann", "Putting back", "ann/letter.txt"].iter().all(|words| newest.contains(words)), "{newest}");
+    assert!(["Ann", "Restoring to the original location", "ann/letter.txt"].iter().all(|words| newest.contains(words)), "{newest}");
     assert!(audit_log.contains("Refused") && audit_log.contains("Adding a person"));
     assert!(!d.get(&d.token(&["status:read"]), "/api/v1/activity").ok(200).to_string().contains("letter.txt"));
 
@@ -296,16 +296,16 @@ fn a_password_is_strong_expires_and_has_a_count_of_guesses_of_its_own() {
     let owner = d.cookie();
     for (fields, words) in [
         ("name=Annabelle&password=annabelle2026&again=annabelle2026", "too easy to guess"),
-        ("name=Ann&password=&again=", "It needs 12"),
-        ("name=Ann&password=walnut+ferry&again=walnut", "passwords differ"),
-        ("name=&password=walnut+ferry&again=walnut+ferry", "A name has"),
+        ("name=Ann&password=&again=", "must have 12"),
+        ("name=Ann&password=walnut+ferry&again=walnut", "passwords do not match"),
+        ("name=&password=walnut+ferry&again=walnut+ferry", "The name must have"),
     ] {
         let answer = d.form(&owner, "/people/new", &format!("{fields}&role=member"));
         assert!(answer.status == 422 && says(&answer, words) && !says(&answer, "walnut"), "{fields}");
     }
     d.person(&owner, "Ann", "role=member&days=30");
     d.person(&owner, "Bo", "role=owner&days=90");
-    assert!(says(&d.try_person(&owner, "ANN", "role=member"), "Another person has this name"));
+    assert!(says(&d.try_person(&owner, "ANN", "role=member"), "Another person already has this name"));
     assert_eq!([d.enter(PASSWORD).status, d.enter_as("Nobody", PASSWORD).status], [403, 403]);
     assert!(!fs::read_to_string(d.home().join("secrets/console.json")).unwrap().contains("cobalt"));
 
@@ -316,7 +316,7 @@ fn a_password_is_strong_expires_and_has_a_count_of_guesses_of_its_own() {
     let change = |old: &str, new: &str| d.form(&hers, "/account", &format!("old={old}&password={new}&again={new}"));
     assert!(
         says(&change(PASSWORD, PASSWORD), "the old password")
-            && says(&change("wrong", "walnut+ferry"), "not your password")
+            && says(&change("wrong", "walnut+ferry"), "password is incorrect")
     );
     assert_eq!(change(PASSWORD, "walnut+ferry").status, 303);
     assert_eq!([&hers, &other].map(|cookie| d.page(cookie, "/files").status), [200, 303]);

@@ -27,7 +27,7 @@ fn a_new_folder_may_lie_in_a_source_holds_the_files_directly_and_is_never_one_th
 
     let refused = |to: &str| d.post(&t, "/api/v1/restores", &ask(to)).problem(422, 3010)["errors"][0].to_string();
     assert!(refused(&to).contains("must be new"));
-    assert!(refused(&format!("{source}/file/below")).contains("/file is there already, and is not a folder"));
+    assert!(refused(&format!("{source}/file/below")).contains("/file already exists and is not a folder"));
     assert!(refused(d.home().join("new").to_str().unwrap()).contains("own files"));
     fs::remove_dir_all(&source).unwrap();
     assert!(refused(&source).contains("source"), "a backup would find half of the source");
@@ -90,10 +90,10 @@ fn a_dry_run_and_a_preview_refuse_a_path_that_is_not_stored_and_a_folder_that_is
         };
         let refused = |paths: &[&str], to: &str| ask(paths, to).problem(422, 3010)["errors"][0].clone();
         ask(&[&file, top.to_str().unwrap(), "/"], "out").ok(200);
-        let detail = format!("backup 1 holds no {never}");
+        let detail = format!("checkpoint 1 does not contain {never}");
         assert_eq!(refused(&[&file, &never], "out"), json!({"pointer": "/paths", "detail": detail}));
         for (to, there) in [("plain", "plain"), ("plain/below", "plain"), ("broken", "broken")] {
-            let detail = format!("{} is there already, and is not a folder", top.join(there).display());
+            let detail = format!("{} already exists and is not a folder", top.join(there).display());
             assert_eq!(refused(&[&file], to), json!({"pointer": "/to", "detail": detail}));
         }
     }

@@ -143,7 +143,7 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     assert_eq!(steps(&tried), "reach content room list keep write range read");
     assert_eq!(tried["lines"][6]["tried"], true, "{tried}");
     assert!(tried["warnings"][0].as_str().unwrap().contains("same disk as the source"), "{tried}");
-    assert_eq!(tried["warnings"][1], "the folder does not exist, and will be made");
+    assert_eq!(tried["warnings"][1], "the folder does not exist, and will be created");
     assert!(!place.exists(), "a test leaves nothing");
     for (bad, status, pointer) in [
         (json!({"address": "usb"}), 422, "/address"),
@@ -161,10 +161,10 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     crate::support::until("the new target is open", || (d.get(&t, &usb).ok(200)["up"] == true).then_some(()));
     d.patch(&t, &usb, json!({"name": "never", "quota": "much"})).problem(422, 3010);
     d.patch(&t, &usb, json!({"quota": "500"})).problem(422, 3010);
-    assert!(text(&d.run(&["target", "set", "usb", "--quota", "500"])).contains("500 B holds no backup"));
+    assert!(text(&d.run(&["target", "set", "usb", "--quota", "500"])).contains("500 B is too small"));
     d.post(&t, "/api/v1/sources", &json!({"path": "/dev/null"})).problem(422, 3010);
     let inside = d.post(&t, "/api/v1/sources", &json!({"path": place.join("zones")})).ok(201);
-    assert!(inside["warnings"][0].as_str().unwrap().contains("files of the target usb"), "{inside}");
+    assert!(inside["warnings"][0].as_str().unwrap().contains("files of target usb"), "{inside}");
     d.ok(&["source", "remove", inside["path"].as_str().unwrap()]);
     d.patch(&t, &usb, json!({})).problem(422, 3010);
     let terms = json!({"price": "4.99EUR/month", "paid_until": "2099-03-01", "quota": "2TiB", "domain": "office"});
@@ -193,7 +193,7 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
 
     fs::rename(&place, d.dir.path().join("unplugged")).unwrap();
     let away = d.when(&t, &usb, |t| t["up"] == false);
-    assert!(away["away"][0]["why"].as_str().unwrap().contains("is not there"), "{away}");
+    assert!(away["away"][0]["why"].as_str().unwrap().contains("the target was not found"), "{away}");
     assert_eq!(steps(&d.tested(&t, &format!("{usb}/test"), &json!({}))), "reach!");
 }
 

@@ -53,7 +53,7 @@ fn an_interrupted_restore_and_a_backup_name_their_missing_target_and_go_on_after
     d = Daemon::start(d.dir.clone(), d.home);
     let waits_for = |what: &'static str| move |v: &Value| v["waits_for"].to_string().contains(what);
     d.when(&t, &first, waits_for("target first"));
-    d.when(&t, &second, waits_for("comes first"));
+    d.when(&t, &second, waits_for("is ahead in the queue"));
     let wait = &d.when(&t, &backup, waits_for("target first cannot be reached"))["waits_for"][0];
     assert_eq!(d.get(&t, &format!("/api/v1/targets/{}", wait["id"].as_str().unwrap())).ok(200)["name"], "first");
     let time = |field: &str| wait[field].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();

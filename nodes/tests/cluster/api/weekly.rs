@@ -69,19 +69,19 @@ fn rules_are_shown_before_they_are_saved_and_spare_a_backup_that_is_kept_for_goo
     let rules = "keep=some&last=2&hourly=0&daily=0&weekly=0&monthly=0&yearly=0";
     let preview = d.page(&cookie, &format!("/rules?{rules}"));
     assert!(
-        says(&preview, "Would go: 1 backup. Would stay: 3 backups.") && says(&preview, &ids[1]),
+        says(&preview, "Would delete 1 checkpoint and keep 3 checkpoints.") && says(&preview, &ids[1]),
         "{}",
         body(&preview)
     );
     assert_eq!(d.answer_of(&["retention", "show"])["rules"], Value::Null);
-    assert!(says(&d.page(&cookie, &format!("/rules?{}", rules.replace('2', "0"))), "would keep nothing"));
-    assert!(says(&d.page(&cookie, &format!("/rules?{}", rules.replace('2', "-1"))), "Give a number"));
+    assert!(says(&d.page(&cookie, &format!("/rules?{}", rules.replace('2', "0"))), "would keep no checkpoints"));
+    assert!(says(&d.page(&cookie, &format!("/rules?{}", rules.replace('2', "-1"))), "Enter a number"));
 
     let seen = d.seen_on(&cookie, &format!("/rules?{rules}"));
     d.takes(&cookie, "/rules", &format!("{rules}&{seen}"));
     assert_eq!(d.form(&cookie, "/rules", &format!("keep=all&{seen}")).status, 412);
     for page in [&preview, &d.page(&cookie, "/rules")] {
-        assert!(says(page, "The former rules still count for 30 days"), "{}", body(page));
+        assert!(says(page, "The previous retention policy still applies for 30 days"), "{}", body(page));
     }
     assert_eq!(d.answer_of(&["retention", "show"])["kept_by_former_rules"], json!([ids[1]]));
     d.ok(&["retention", "set", "--keep-last", "2", "--owner"]);
@@ -98,14 +98,14 @@ fn one_backup_has_a_log_a_label_and_can_be_deleted() {
     let [old, newest] = [0, 1].map(|n| format!("/activity/{}", ids[n]));
     let log = between(&d.page(&cookie, &old), r#"class="log""#, "</table>");
     let places =
-        ["began the backup", "was read: 2 files", "has received", "The backup ended"].map(|line| log.find(line));
+        ["started the backup", "was read: 2 files", "has received", "The backup finished"].map(|line| log.find(line));
     assert!(places.is_sorted() && places[0].is_some(), "{log}");
     d.takes(&cookie, &old, "do=tag&label=<b>the+move");
     assert!(says(&d.page(&cookie, &old), "&lt;b&gt;the move"));
     assert_eq!(d.form(&cookie, &old, "do=tag&label=a,b").status, 422);
     assert_eq!(d.form(&cookie, &newest, "do=forget").status, 409);
     d.takes(&cookie, &old, "do=forget");
-    assert!(says(&d.page(&cookie, &old), "Take it back"));
+    assert!(says(&d.page(&cookie, &old), "Undelete"));
     let target = d.get(&d.token(&["admin"]), "/api/v1/targets").ok(200)["items"][0]["id"].as_str().unwrap().to_owned();
     assert!(says(&d.page(&cookie, &format!("/targets/{target}")), "<polygon"));
 }
@@ -117,22 +117,22 @@ fn a_channel_is_added_only_if_its_test_arrives_and_no_page_has_its_secrets() {
     let nobody = format!("http://{}/planted-path", crate::support::free_address());
     let refused = d.form(&cookie, "/notices/new", &format!("kind=webhook&url={nobody}&token=planted-key"));
     assert!(
-        refused.status == 422 && says(&refused, "did not arrive") && !says(&refused, "planted"),
+        refused.status == 422 && says(&refused, "was not delivered") && !says(&refused, "planted"),
         "{}",
         body(&refused)
     );
     assert_eq!(d.form(&cookie, "/notices/new", "kind=command&url=/bin/true").status, 404);
-    assert!(says(&d.form(&cookie, "/notices/new", "kind=mail&to=ann&server=localhost"), "is not a mail address"));
-    assert!(says(&d.page(&cookie, "/notices"), "Nobody is warned"));
+    assert!(says(&d.form(&cookie, "/notices/new", "kind=mail&to=ann&server=localhost"), "is not an email address"));
+    assert!(says(&d.page(&cookie, "/notices"), "No alerts are set up"));
 
     let fields = format!("kind=webhook&url={}&token=planted-key", hook.url("/planted-path"));
     let page = d.page(&cookie, d.takes(&cookie, "/notices/new?lang=zh", &fields).trim_start_matches('.'));
-    assert!(says(&page, "A test was sent") && !says(&page, "planted"));
+    assert!(says(&page, "A test notification was sent") && !says(&page, "planted"));
     let listed = || other.answer_of(&["notify", "ls"])["channels"].clone();
     until("the other device has it", || (listed()[0]["language"] == "zh").then_some(()));
     let before = hook.requests().len();
     assert!(
-        says(&d.form(&cookie, "/notices/test", "name=webhook"), "A test was sent") && hook.requests().len() > before
+        says(&d.form(&cookie, "/notices/test", "name=webhook"), "A test notification was sent") && hook.requests().len() > before
     );
     d.takes(&cookie, "/notices/remove", "name=webhook");
     until("the other device has lost it", || (listed() == json!([])).then_some(()));
@@ -155,14 +155,14 @@ fn a_second_schedule_and_a_speed_limit_are_set_and_removed() {
         &format!("name={name}&{}", d.seen_on(&cookie, &format!("/schedule?name={name}"))),
     );
     assert_eq!(d.get(&token, "/api/v1/schedules").ok(200)["items"].as_array().unwrap().len(), 1);
-    assert!(!says(&d.page(&cookie, "/setup"), "No schedule covers these"));
+    assert!(!says(&d.page(&cookie, "/setup"), "These sources have no schedule"));
     let seen = d.seen_on(&cookie, "/schedule?name=daily");
     d.takes(
         &cookie,
         "/schedule",
         &format!("name=daily&{seen}&every=day&at=01:00&idle=0&lists_sources=&source={photos}"),
     );
-    let left_out = between(&d.page(&cookie, "/setup"), "No schedule covers these", "</p>");
+    let left_out = between(&d.page(&cookie, "/setup"), "These sources have no schedule", "</p>");
     assert!(left_out.contains("letters") && !left_out.contains("photos"), "{left_out}");
 
     d.ok(&["schedule", "limit", "--window", "08:00-24:00", "--cpu", "50"]);
@@ -195,7 +195,7 @@ fn a_check_from_the_console_names_the_damaged_file_and_tells_the_zone() {
     flip(&largest.unwrap());
     d.takes(&cookie, "/checks", "do=all");
     let found = d.comes_to(&cookie, "/checks", "found damage");
-    assert!(says(&found, "lake.jpg") && says(&found, "See the repairs"), "{}", body(&found));
+    assert!(says(&found, "lake.jpg") && says(&found, "View repairs"), "{}", body(&found));
 
     let seen = d.seen_on(&cookie, "/checks");
     assert_eq!(
