@@ -103,7 +103,7 @@ debian() {
     goes_on
     zoneward -q backup
     virsh -q snapshot-revert web early --paused
-    says 0 'all of vda.raw was read' backup
+    says 0 'vda.raw was read in full' backup
     virsh -q destroy web
     zoneward -q restore latest:vm://web/vda.raw --into reverted
     qemu-img compare -q -F raw web.qcow2 reverted

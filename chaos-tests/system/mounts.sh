@@ -73,7 +73,7 @@ mount_on c "$work/tree/below"
 umount "$work/disk"
 mount_on b "$work/disk"
 expect 0 "what a rollback would do" "$zoneward" rollback latest
-has "a mount inside stays" out "something is mounted on $work/tree/below"
+has "a mount inside stays" out "a file system is mounted on $work/tree/below"
 has "another disk is not written to" out "is the right disk mounted?"
 expect 4 "no source can go back" "$zoneward" rollback latest --apply
 umount "$work/disk"

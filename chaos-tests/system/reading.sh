@@ -153,7 +153,7 @@ chattr +i coarse/flags/small
 chattr +a coarse/flags/large
 chattr +d coarse/flags/folder
 backup "chattr flags" 0 coarse/flags
-grep -q 'without chattr flags, like 2 more: [^"]*(+adi)' err || fail "chattr flags are not reported"
+grep -q 'without chattr flags, as were 2 more: [^"]*(+adi)' err || fail "chattr flags are not reported"
 restored "chattr flags are reported once, and cost no content" "$work/coarse/flags/small" content
 
 mkdir -p traced/inner traced/automount
@@ -236,5 +236,5 @@ echo "a dead share inside costs its own source, and nothing where it is left out
 # A target on such a share is away, and the others go on.
 "$zoneward" --quiet target add "$work/elsewhere/target" >out 2>err || fail "a second target"
 [ "$(dead elsewhere maps)" = 3 ] || fail "a target on a dead share"
-grep -q "does not answer" err || fail "the target is not named"
+grep -q "does not respond" err || fail "the target is not named"
 echo "a target on a dead share stops no backup"

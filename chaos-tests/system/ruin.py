@@ -185,7 +185,7 @@ def follow_page(pc: Computer, random: Random) -> None:
     def follow(words: str) -> None:
         block = next(block for block in blocks if words in block)
         blocks.remove(block)
-        pc.type(block.replace("URL", url).replace("zoneward status", "zoneward status | grep ruined"))
+        pc.type(block.replace("URL", url).replace("zoneward status", "zoneward status | grep 'look encrypted'"))
 
     def strike() -> None:
         pc.back_up()

@@ -126,9 +126,9 @@ case $3 in
   absent)
     down TERM 1 2
     up 1 2
-    { on 1 zone upgrade 2>&1 || true; } | grep 'earlier release: node3'
+    { on 1 zone upgrade 2>&1 || true; } | grep 'older release: node3'
     has_problem 1 upgrade-needed
-    on 1 zone upgrade --without-absent 2>&1 | grep 'left out make no backups'
+    on 1 zone upgrade --without-absent 2>&1 | grep 'were skipped cannot back up'
     soon has_problem 1 upgrade-blocked
     has_level 1 5
     soon back_up 1 papers missed
@@ -138,7 +138,7 @@ case $3 in
   pair)
     # A package replaces the program before it restarts the daemon.
     on 1 up --check 2>&1 | grep 'zoneward zone upgrade'
-    { on 1 backup 2>&1 || true; } | grep 'the daemon runs an earlier release'
+    { on 1 backup 2>&1 || true; } | grep 'the daemon is running an older release'
     down KILL 1
     up 1
     has_problem 1 upgrade-needed
@@ -161,7 +161,7 @@ case $3 in
     grep -q 'zoneward zone upgrade' /mnt/notifications
     soon has_text 3 laptop scheduled
     echo 'changed since' >laptop/file
-    { on 3 zone upgrade 2>&1 || true; } | grep 'earlier release: node1, node2'
+    { on 3 zone upgrade 2>&1 || true; } | grep 'older release: node1, node2'
     down TERM 1 2 3
     # No later backup may hide the loss of the offline one.
     mv laptop laptop.away
@@ -191,7 +191,7 @@ case $3 in
     soon has_the_setting 3
     old on 1 node mark-faulty --undo node3
     soon add_channel 3
-    soon grep -q 'the upgrade waits for node1, node2' /mnt/notifications
+    soon grep -q 'the upgrade is waiting for node1, node2' /mnt/notifications
     for node in 1 2; do
       has_level 4 5
       down TERM $node

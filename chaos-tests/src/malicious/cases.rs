@@ -151,23 +151,23 @@ fn right() -> Vec<Case> {
 
 fn drops() -> Vec<Case> {
     vec![
-        case("drops everything", t::empty()).check(5, "does not hold it").here(0, "shows no valid data of this zone"),
+        case("drops everything", t::empty()).check(5, "it is not on the target").here(0, "has no valid data for this zone"),
         case("drops everything, audited", t::empty()).audit("lost", "it"),
-        case("drops one sector", t::one_gone()).check(5, "does not hold it"),
-        case("lists what it cannot read", t::reads_fail()).check(5, "does not hold it"),
-        case("lists what it cannot read, audited", t::reads_fail()).audit("lost", "does not hold it"),
+        case("drops one sector", t::one_gone()).check(5, "it is not on the target"),
+        case("lists what it cannot read", t::reads_fail()).check(5, "it is not on the target"),
+        case("lists what it cannot read, audited", t::reads_fail()).audit("lost", "it is not on the target"),
         case("answers nobody", honest())
             .door(Door::Shut)
             .check(7, "cannot be used")
             .backup(3, "cannot be used")
-            .here(0, "cannot be asked"),
-        case("answers nobody, audited", honest()).door(Door::Shut).audit("lost", "cannot be reached"),
+            .here(0, "cannot be reached"),
+        case("answers nobody, audited", honest()).door(Door::Shut).audit("lost", "is unreachable"),
     ]
 }
 
 fn bends() -> Vec<Case> {
     vec![
-        case("cuts sectors short", t::shortened()).check(5, "DAMAGED").there(5, "whole copy"),
+        case("cuts sectors short", t::shortened()).check(5, "DAMAGED").there(5, "intact copy"),
         case(
             "sends 1 byte too few",
             t::range_with(|mut a| {
@@ -175,7 +175,7 @@ fn bends() -> Vec<Case> {
                 a
             }),
         )
-        .check(7, "bytes for"),
+        .check(7, "bytes instead of the requested"),
         case(
             "sends 1 byte too many",
             t::range_with(|mut a| {
@@ -183,11 +183,11 @@ fn bends() -> Vec<Case> {
                 a
             }),
         )
-        .check(7, "bytes for"),
+        .check(7, "bytes instead of the requested"),
         case("names another range", t::range_with(|a| a.field("content-range", "bytes 1-2/3")))
-            .check(7, "sends the range"),
-        case("ends in the middle of a range", t::half(RANGE, Part::Cut)).check(7, "does not answer").slow(),
-        case("swaps sectors", t::swapped()).check(5, "DAMAGED").there(5, "whole copy"),
+            .check(7, "sent the range"),
+        case("ends in the middle of a range", t::half(RANGE, Part::Cut)).check(7, "does not respond").slow(),
+        case("swaps sectors", t::swapped()).check(5, "DAMAGED").there(5, "intact copy"),
         case("crosses two copies", t::crossed()).check(5, "DAMAGED"),
         case("swaps segments", t::segments_swapped()).check(5, "DAMAGED"),
         case("flips a bit", t::bit_flipped()).check(5, "DAMAGED"),
@@ -197,37 +197,37 @@ fn bends() -> Vec<Case> {
 
 fn replays() -> Vec<Case> {
     vec![
-        case("replays the first range", t::ranges_replayed()).check(7, "sends the range"),
+        case("replays the first range", t::ranges_replayed()).check(7, "sent the range"),
         case("replays bytes in any range", t::bytes_replayed()).check(5, "DAMAGED"),
         case("shows an old head", t::then(POINTER))
-            .check(5, "the head (pointer.json)")
-            .here(0, "shows an older state")
-            .there(0, "shows an older state"),
+            .check(5, "the head record (pointer.json)")
+            .here(0, "has older zone metadata")
+            .there(0, "has older zone metadata"),
         case("shows an old list", t::then(LIST)).check(5, "does not list it"),
         case("rolls everything back", t::all_then())
-            .check(5, "the head (pointer.json)")
-            .here(0, "shows an older state")
-            .there(0, "shows an older state"),
+            .check(5, "the head record (pointer.json)")
+            .here(0, "has older zone metadata")
+            .there(0, "has older zone metadata"),
         case("shows a fork", honest())
             .holds(Holds::Fork)
             .backup(4, "ZW-1206")
-            .check(5, "the head (pointer.json)")
-            .here(4, "both show a head")
+            .check(5, "the head record (pointer.json)")
+            .here(4, "different versions of head record")
             .backups_end(&[4])
             .two_named(),
         case(
             "shows a forged head",
             t::object_is(POINTER, r#"{"format":1,"payload":"{}","certificate":"","signature":""}"#),
         )
-        .check(5, "the head (pointer.json)")
-        .here(0, "shows no valid data of this zone")
-        .there(0, "shows no valid head"),
+        .check(5, "the head record (pointer.json)")
+        .here(0, "has no valid data for this zone")
+        .there(0, "has no valid head record"),
     ]
 }
 
 fn seals() -> Vec<Case> {
     vec![
-        case("seals and drops", t::seal_dropped()).deceived().check(5, "does not hold it"),
+        case("seals and drops", t::seal_dropped()).deceived().check(5, "it is not on the target"),
         case("seals without the end", t::tail_lost()).deceived().check(5, "DAMAGED"),
         case("acknowledges fewer bytes", t::offset(&[Kind::Append], |n| n.saturating_sub(1).to_string()))
             .long_backup(3, "bytes after an append"),
@@ -235,8 +235,8 @@ fn seals() -> Vec<Case> {
             .long_backup(3, "bytes after an append"),
         case("begins with bytes it has not", t::offset(&[Kind::Begin], |n| (n + 5).to_string())).backup(3, "mallory"),
         case("begins with an absurd offset", t::offset(&[Kind::Begin], |_| u64::MAX.to_string()))
-            .backup(3, "more than any sector"),
-        case("seals another length", t::offset(&[Kind::Seal], |n| (n + 1).to_string())).backup(3, "it sealed"),
+            .backup(3, "more than the maximum sector size"),
+        case("seals another length", t::offset(&[Kind::Seal], |n| (n + 1).to_string())).backup(3, "it stored"),
         case("refuses in colours", t::refuses_in_colours(&[Kind::Begin, Kind::Range]))
             .backup(3, "mallory")
             .check(7, "mallory"),
@@ -250,16 +250,16 @@ fn slow() -> Vec<Case> {
             .check(7, "cannot be used")
             .backup(3, "cannot be used"),
         case("never tells of itself", t::silent(&[Kind::Document])).backup(3, "cannot be used"),
-        case("never sends a range", t::silent(RANGE)).check(7, "was silent for"),
-        case("sends a byte a second", t::drip(RANGE)).check(7, "was silent for"),
-        case("stalls within a range", t::half(RANGE, Part::Silence)).check(7, "was silent for"),
-        case("stalls within a list", t::half(LIST, Part::Silence)).check(7, "was silent for"),
-        case("stalls within the head", t::half(POINTER, Part::Silence)).check(7, "was silent for"),
-        case("never acknowledges bytes", t::silent(&[Kind::Append])).long_backup(3, "was silent for"),
-        case("never answers a seal", t::silent(&[Kind::Seal])).backup(3, "was silent for"),
-        case("never begins a sector", t::silent(&[Kind::Begin])).backup(3, "was silent for"),
+        case("never sends a range", t::silent(RANGE)).check(7, "no data was received for"),
+        case("sends a byte a second", t::drip(RANGE)).check(7, "no data was received for"),
+        case("stalls within a range", t::half(RANGE, Part::Silence)).check(7, "no data was received for"),
+        case("stalls within a list", t::half(LIST, Part::Silence)).check(7, "no data was received for"),
+        case("stalls within the head", t::half(POINTER, Part::Silence)).check(7, "no data was received for"),
+        case("never acknowledges bytes", t::silent(&[Kind::Append])).long_backup(3, "no data was received for"),
+        case("never answers a seal", t::silent(&[Kind::Seal])).backup(3, "no data was received for"),
+        case("never begins a sector", t::silent(&[Kind::Begin])).backup(3, "no data was received for"),
         case("never answers a proof", t::silent(&[Kind::Prove])).quiet(Look::Challenge),
-        case("silent to whoever recovers", t::silent(&[Kind::Pointer, Kind::Range])).here(0, "cannot be asked"),
+        case("silent to whoever recovers", t::silent(&[Kind::Pointer, Kind::Range])).here(0, "cannot be reached"),
     ]
     .into_iter()
     .map(Case::slow)
@@ -267,22 +267,22 @@ fn slow() -> Vec<Case> {
 }
 
 fn endless() -> Vec<Case> {
-    let more = "is not understood";
+    let more = "its JSON cannot be parsed";
     vec![
         case(
             "an endless list",
             t::endless(LIST, r#"{"sectors":["#, "27\r\n[\"00112233445566778899aabbccddeeff\",1],\r\n"),
         )
-        .check(7, "sends more than"),
-        case("an endless range", t::endless_large(RANGE)).check(7, "sends more than"),
+        .check(7, "sent more than"),
+        case("an endless range", t::endless_large(RANGE)).check(7, "sent more than"),
         case("an endless range in chunks of a byte", t::endless(RANGE, "", "1\r\nx\r\n"))
             .check(7, "a few bytes at a time")
             .slow(),
-        case("an endless head", t::endless_large(POINTER)).check(7, "sends more than").here(0, "cannot be asked"),
+        case("an endless head", t::endless_large(POINTER)).check(7, "sent more than").here(0, "cannot be reached"),
         case("an endless owner's key", t::endless_large(&[Kind::OwnerKey]))
-            .check(7, "sends more than")
-            .there(7, "sends more than"),
-        case("an endless document", t::endless_large(&[Kind::Document])).check(7, "sends more than"),
+            .check(7, "sent more than")
+            .there(7, "sent more than"),
+        case("an endless document", t::endless_large(&[Kind::Document])).check(7, "sent more than"),
         case("endless fields", t::raw_forever(RANGE, "HTTP/1.1 206 Partial Content\r\n", "x-field: value\r\n"))
             .check(7, "mallory")
             .slow(),
@@ -323,14 +323,14 @@ fn lists() -> Vec<Case> {
         case("lists other lengths", t::list(|all| all.iter_mut().for_each(|(_, n)| *n += 1)))
             .quiet(Look::Check)
             .quiet(Look::RecoverThere),
-        case("lists more", t::list_more()).check(0, "does not know"),
+        case("lists more", t::list_more()).check(0, "unknown to the zone"),
         case("lists in disorder", t::list(|all| all.reverse())).check(7, "not in order"),
         case("lists a sector twice", t::list(|all| all.push(all[all.len() - 1].clone()))).check(7, "not in order"),
-        case("lists for ever", t::list_pages(u64::MAX, 1)).check(7, "has no end"),
-        case("a page of 90,000", t::list_pages(1, 90_000)).check(7, "on a page"),
+        case("lists for ever", t::list_pages(u64::MAX, 1)).check(7, "never ends"),
+        case("a page of 90,000", t::list_pages(1, 90_000)).check(7, "on one page"),
         case("a million sectors", t::list_pages(60, 19_000))
-            .check(0, "does not know")
-            .here(0, "not looked through")
+            .check(0, "unknown to the zone")
+            .here(0, "not scanned completely")
             .slow(),
         case("lists 900 zones more", t::zones(900)).quiet(Look::RecoverThere),
         case("lists 50,000 zones", t::zones(50_000)).there(7, "more than the limit"),
@@ -342,14 +342,14 @@ fn others() -> Vec<Case> {
         case("answers proofs at random", t::proof_random()).expect(Look::Prove, 0, Some("wrong")).expect(
             Look::Challenge,
             0,
-            Some("wrong answer"),
+            Some("for the entire copy incorrectly"),
         ),
         case("replays a proof", t::proof_replayed()).expect(Look::Prove, 0, Some("wrong")),
         case("an owner's key of absurd cost", t::costly_key(u32::MAX, u32::MAX, 255))
-            .check(5, "the owner's sealed key")
-            .there(1, "no owner's sealed key"),
+            .check(5, "the encrypted owner key")
+            .there(1, "no encrypted owner key"),
         case("an owner's key of the highest cost", t::costly_key(1 << 20, 16, 8))
-            .check(5, "the owner's sealed key")
+            .check(5, "the encrypted owner key")
             .quiet(Look::RecoverThere),
         case("is another target", t::document(|d| d["target"] = "00112233445566778899aabbccddeeff".into()))
             .check(7, "not"),
@@ -357,7 +357,7 @@ fn others() -> Vec<Case> {
             "a document to be obeyed",
             t::document(|d| d["roles"] = serde_json::json!([format!("\u{1b}[2J{}", "A".repeat(1 << 20))])),
         )
-        .check(7, "is not understood"),
+        .check(7, "its JSON cannot be parsed"),
         case(
             "claims all room, and none",
             t::document(|d| {

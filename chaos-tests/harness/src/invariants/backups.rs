@@ -60,10 +60,10 @@ fn check(history: &History) -> Result<(), Violation> {
 /// The folder of a backup that was made without a majority. When the zone adopts that backup, it takes over the zone's
 /// newest versions of all other folders.
 fn side_folder<'a>(history: &History<'a>, checkpoint: &str) -> Option<&'a String> {
+    // The second wording is that of releases up to 0.5.
+    let is_offline = |said: &str| said.contains("do not know about this backup") || said.contains("do not know it yet");
     history.acknowledged().find_map(|o| match o.op {
-        Op::Backup { folder } if o.answer.checkpoint == checkpoint && o.answer.text.contains("do not know it yet") => {
-            Some(folder)
-        }
+        Op::Backup { folder } if o.answer.checkpoint == checkpoint && is_offline(&o.answer.text) => Some(folder),
         _ => None,
     })
 }

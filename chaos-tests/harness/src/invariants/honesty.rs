@@ -11,6 +11,13 @@ pub const IT: Invariant = Invariant {
     check,
 };
 
+/// How a leader rejects a log entry that it cannot decode. The first wording is that of releases up to 0.5.
+const UNREADABLE_ENTRY: [&str; 3] = [
+    "the zone refuses: an entry",
+    "the zone refuses: a consensus log entry",
+    "the zone refuses: cannot parse a consensus log entry",
+];
+
 fn check(history: &History) -> Result<(), Violation> {
     let mut harmed = BTreeSet::new();
     for (n, event) in history.events.iter().enumerate() {
@@ -19,7 +26,7 @@ fn check(history: &History) -> Result<(), Violation> {
             What::Ended { status, asked: false } => {
                 return broken(&[n], format!("the daemon of {host} ended by itself, with {status}"));
             }
-            What::Log { line } if line.contains("the zone refuses: an entry") => {
+            What::Log { line } if UNREADABLE_ENTRY.iter().any(|words| line.contains(words)) => {
                 return broken(&[n], format!("{host} proposed a command that its leader cannot read"));
             }
             What::Harmed => drop(harmed.insert(host)),

@@ -27,7 +27,7 @@ nas {"op":"write","file":"a","version":"late"} => {}
 nas {"op":"restore","checkpoint":"c"} => {"folders":{"nas":{"a":"right"}}}
 new {"op":"recover","by":"recover","target":"red","newest":"c"} => {"bytes":1,"folders":{"nas":{"a":"right"}}}
 nas {"op":"demand","invariant":"healing","that":"it backs up"} => {"outcome":"ok"}
-attic {"op":"backup","folder":"attic"} => {"checkpoint":"s","text":"the other devices do not know it yet"}
+attic {"op":"backup","folder":"attic"} => {"checkpoint":"s","text":"the other nodes do not know about this backup yet"}
 attic {"op":"restore","checkpoint":"s"} => {"folders":{"attic":{},"nas":{"a":"old"}}}
 attic {"op":"restore","checkpoint":"s"} => {"folders":{"attic":{},"nas":{"a":"late"}}}
 red {"event":"harmed"}
@@ -100,7 +100,7 @@ const FORGERIES: [(&str, &str, &str); 52] = [
     ("backups", r#""a":"right""#, r#""a":"right","b":"deleted""#),
     ("backups", r#""a":"right""#, ""),
     ("backups", r#""nas":{"a":"right"}"#, ""),
-    ("backups", "do not know it yet", ""),
+    ("backups", "do not know about this backup", ""),
     ("fire", r#""bytes":1"#, r#""outcome":"refused""#),
     ("fire", r#"1,"folders":{"nas":{"a":"right""#, r#"1,"folders":{"nas":{"a":"old""#),
     ("moments", "29000", "31000"),
@@ -168,6 +168,21 @@ fn names(events: &[Event]) -> Vec<&'static str> {
 fn every_beginning_of_a_good_history_holds() {
     let all = events(GOOD);
     (0..=all.len()).for_each(|len| assert_eq!(names(&all[..len]), [""; 0], "{len}"));
+}
+
+#[test]
+fn an_older_release_reports_an_offline_backup_in_its_own_words() {
+    let older = GOOD.replace("nodes do not know about this backup yet", "devices do not know it yet");
+    assert_ne!(older, GOOD);
+    assert_eq!(names(&events(&older)), [""; 0]);
+}
+
+#[test]
+fn each_wording_of_an_unreadable_entry_breaks_honesty() {
+    for why in ["a consensus log entry has feature level 7", "cannot parse a consensus log entry: unknown field"] {
+        let forged = GOOD.replace("copy made", &format!("the zone refuses: {why}"));
+        assert_eq!(names(&events(&forged)), ["honesty"], "{why}");
+    }
 }
 
 #[test]

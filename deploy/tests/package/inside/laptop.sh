@@ -4,7 +4,7 @@
 joins() {
   add_ann
   expect "join" zoneward join --code-file /root/code
-  has_said "zoneward.service runs now"
+  has_said "zoneward.service is running and starts at each boot"
   expect "backup" zoneward backup /home
   restores /home
 }

@@ -48,15 +48,15 @@ first_backup() {
   add_ann
   # Only a terminal is shown a link.
   expect "init" script -qec "zoneward init --target /mnt/disk/backup" /dev/null </dev/null
-  has_said "made in /var/lib/zoneward"
-  has_said "zoneward.service runs now"
+  has_said "State directory: /var/lib/zoneward"
+  has_said "zoneward.service is running and starts at each boot"
   signs_in_once "$(grep -o 'http://127.0.0.1:7440/login?code=[A-Z0-9-]*' /tmp/said)"
   expect "the service runs" systemctl is-active zoneward
   expect "backup" zoneward backup /home
   restores /home
   service_is_well
   refused 10 as ann zoneward status
-  has_said "type sudo before the command"
+  has_said "run the command with sudo"
 }
 
 comes_back() {

@@ -38,7 +38,7 @@ recovery_from_a_friend() {
   expect "a boot before the files are in place" systemctl start zoneward
   [ "$(systemctl is-active zoneward)" = inactive ] || fail "the service does not wait for the end of the recovery"
   expect "finish" zoneward recover --finish
-  has_said "zoneward.service runs now"
+  has_said "zoneward.service is running and starts at each boot"
   expect "the service runs" systemctl is-active zoneward
 }
 
