@@ -49,7 +49,7 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
 
     // Its work and its sources go over; it stays, and can still be asked.
     let said = expect(&zone, 0, &["node", "replace", "second", "third", "--keep"]);
-    assert!(said.contains("is read by third from now on") && said.contains("on standby"), "{said}");
+    assert!(said.contains("third backs up ") && said.contains("on standby"), "{said}");
     let third = node(&zone, 0, "third").unwrap()["id"].clone();
     let sources = zone.json(0, &["source", "ls"]);
     assert_eq!(sources["sources"][0]["nodes"], serde_json::json!([third]), "{sources}");
@@ -73,14 +73,14 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     // Not by a slip.
     for args in [&["node", "wipe", "second"][..], &["node", "wipe", "second", "--confirm", "third"]] {
         let refused = expect(&zone, 4, args);
-        assert!(refused.contains("ZW-2046") && refused.contains("The files of sources and targets stay"), "{refused}");
+        assert!(refused.contains("ZW-2046") && refused.contains("Files in sources and on targets are not deleted"), "{refused}");
     }
     let home = zone.home(1);
     assert!(home.join("secrets/zone-secret").exists());
     fs::write(home.join("letter"), "mine").unwrap();
     let said = expect(&zone, 0, &["node", "wipe", "second", "--confirm", "second"]);
     assert!(
-        said.contains("deleted the zone's secret") && said.contains("does not belong to the zone any more"),
+        said.contains("deleted the zone's secret") && said.contains("was removed from the zone"),
         "{said}"
     );
     assert_eq!(ends(&mut zone, 1), Some(0));
@@ -121,8 +121,8 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     // Whoever asked is told the truth.
     let said = text(&wipe.wait_with_output());
     assert!(
-        said.contains("second was asked to wipe its home and is not heard any more")
-            && said.contains("does not belong to the zone any more"),
+        said.contains("second was asked to wipe its state directory and no longer responds")
+            && said.contains("was removed from the zone"),
         "{said}"
     );
     // It is no node any more, and no new one yet.
@@ -143,7 +143,7 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     }
     fs::write(&long, "short").unwrap();
     let o = zone.run(1, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
-    assert!(o.status.success() && text(&o).contains("this home was wiped"), "{}", text(&o));
+    assert!(o.status.success() && text(&o).contains("this state directory was wiped"), "{}", text(&o));
     assert_eq!(names(&home), Vec::<String>::new());
     until("the zone has a new secret", || (epochs(&zone, 0) == 2).then_some(()));
     zone.restores(0, "latest", "after", &source);
@@ -159,7 +159,7 @@ fn a_node_is_taken_out_while_another_voter_is_dead() {
         node(&zone, 0, "third").filter(|n| n["heard_seconds"].as_u64().is_some_and(|s| s > 5)).map(drop)
     });
     let said = expect(&zone, 0, &["node", "remove", "second"]);
-    assert!(said.contains("second does not belong to the zone any more"), "{said}");
+    assert!(said.contains("second was removed from the zone"), "{said}");
     assert_eq!(node(&zone, 0, "second"), None);
     assert_eq!((zone.nodes(0).len(), standing(&zone, "third")), (2, "member".into()));
     // It decides alone, and the dead one comes back to it.
@@ -176,7 +176,7 @@ fn a_node_is_taken_out_while_another_voter_is_dead() {
         node(&zone, 0, "third").filter(|n| n["heard_seconds"].as_u64().is_none_or(|s| s > 5)).map(drop)
     });
     let said = expect(&zone, 0, &["node", "wipe", "third", "--confirm", "third"]);
-    assert!(said.contains("its data stays on it"), "{said}");
+    assert!(said.contains("its data was not deleted"), "{said}");
     assert_eq!(zone.nodes(0).len(), 1);
     assert!(zone.home(2).join("secrets/zone-secret").exists(), "nothing was done behind its back");
 }
@@ -196,9 +196,9 @@ fn node_ls_tells_silent_from_never_heard_nodes_and_shows_the_fingerprint() {
     let (_, invite) = start(zone.command(0, &["--json", "node", "invite", "--name", "x"]));
     assert_eq!(invite["fingerprint"].as_str(), Some(&*fingerprint), "who joins compares it with this");
     zone.kill(1);
-    until("its silence is timed", || zone.ok(0, &["node", "ls"]).contains("SILENT for").then_some(()));
+    until("its silence is timed", || zone.ok(0, &["node", "ls"]).contains("NOT RESPONDING for").then_some(()));
     zone.kill(0);
     zone.start(0);
     let said = zone.ok(0, &["node", "ls"]);
-    assert!(said.contains("NOT HEARD since this node started"), "{said}");
+    assert!(said.contains("NOT SEEN since this node started"), "{said}");
 }

@@ -50,12 +50,12 @@ fn a_device_that_missed_new_words_keeps_their_key_file() {
     zone.kill(0);
     let held = || FILES.map(|file| fs::read(zone_of(&zone.path("target")).join(file)).unwrap());
     let (newest, words) = (held(), words(&zone));
-    ends(&zone.run(1, &ALONE), 0, "newer 24 words may open it");
+    ends(&zone.run(1, &ALONE), 0, "24 recovery words may open it");
     zone.ok(1, &["target", "add", zone.path("later").to_str().unwrap()]);
     ends(&backup(&zone, 1, 2), 0, "");
     assert_eq!(held()[0], newest[0]);
     assert_eq!((recovers(&zone, &words, "target"), recovers(&zone, &words, "later")), (2, 2));
-    ends(&zone.run(1, &["check"]), 7, "newer 24 words may open it");
+    ends(&zone.run(1, &["check"]), 7, "24 recovery words may open it");
 
     let change = |secret: &str| {
         let mut c = zone.command(1, &["key", "passphrase"]);
@@ -77,9 +77,9 @@ fn the_newest_words_open_a_target_that_replaces_the_only_one_after_a_takeover() 
     ends(&backup(&zone, 0, 2), 0, "");
     zone.kill(0);
     let (words, same) = (words(&zone), ["key", "show-recovery", "--same-words"]);
-    ends(&zone.run(1, &ALONE), 0, "took over");
-    ends(&with(&zone, 1, &old, &same), 12, "an older one");
-    ends(&with(&zone, 1, &words, &same), 0, "The words are right");
+    ends(&zone.run(1, &ALONE), 0, "loaded the newer zone metadata");
+    ends(&with(&zone, 1, &old, &same), 12, "older recovery kit");
+    ends(&with(&zone, 1, &words, &same), 0, "The recovery words are correct");
     fs::rename(zone.path("target"), zone.path("dead")).unwrap();
     zone.ok(1, &["target", "add", zone.path("later").to_str().unwrap()]);
     let full = || assert!(matches!(zone.run(1, &["backup", "--full"]).status.code(), Some(0 | 3)));
@@ -113,7 +113,7 @@ fn backups_go_on_after_a_takeover_from_the_second_of_two_disks() {
     ends(&on_both(&zone, 0, 2), 0, "");
     zone.kill(0);
     fs::rename(zone.path("target"), zone.path("away")).unwrap();
-    ends(&zone.run(1, &ALONE), 0, "took over");
+    ends(&zone.run(1, &ALONE), 0, "loaded the newer zone metadata");
     zone.restores(1, "2", "missed", &source);
     let next = on_both(&zone, 1, 3);
     assert!(matches!(next.status.code(), Some(0 | 3)), "{}", text(&next));
@@ -135,7 +135,7 @@ fn a_device_takes_over_the_backups_and_keys_that_it_missed() {
         let cut = cut.env("ZONEWARD_PASSPHRASE", &words).env("ZONEWARD_POINT", point).output().unwrap();
         assert_eq!(cut.status.code(), None, "{point}: {}", text(&cut));
     }
-    ends(&with(&zone, 1, &words, &ALONE), 0, "words alone");
+    ends(&with(&zone, 1, &words, &ALONE), 0, "unlocked only with the 24 recovery words");
     zone.restores(1, "3", "missed", &zone.path("source"));
     zone.start(1);
     ends(&backup(&zone, 1, 4), 0, "");
@@ -166,7 +166,7 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     ends(&backup(&zone, 0, 2), 0, "");
     zone.kill(0);
     rename(&zone, "disk", "away");
-    ends(&zone.run(1, &ALONE), 0, "target disk cannot be asked");
+    ends(&zone.run(1, &ALONE), 0, "target disk cannot be reached");
     copy_all(&zone.home(1), &zone.home(2));
     // The numbers of this device's heads pass those on the disk.
     for round in 3..7 {
@@ -180,7 +180,7 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     assert_eq!(zone.json(2, &ALONE)["took_over"], true);
 
     let dropped = zone.run(1, &[&["--json"][..], &ALONE[..], &["--drop-own-backups"]].concat());
-    ends(&dropped, 0, "target first learns of this only with its next backup");
+    ends(&dropped, 0, "reaches target first only with the next backup");
     assert_eq!(zone.json(1, &["checkpoints"])["checkpoints"].as_array().unwrap().len(), 2);
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&zone.path("disk"))).unwrap()).unwrap();
     assert_eq!(

@@ -39,7 +39,7 @@ fn commands_name_the_missing_voters_and_do_not_take_effect_later() {
         zone.ok(0, looks);
     }
     let said = text(&zone.run(0, &["node", "remove", "second"]));
-    assert!(said.contains("no majority") && said.contains("recover-quorum"), "{said}");
+    assert!(said.contains("no quorum") && said.contains("recover-quorum"), "{said}");
     zone.start(1);
     until("two of three decide", || zone.run(0, &["node", "drain", "third"]).status.success().then_some(()));
     assert_eq!(zone.json(0, &["source", "ls"])["sources"], serde_json::json!([]));

@@ -223,10 +223,10 @@ fn only_a_folder_of_its_own_becomes_a_mirror_and_edits_there_are_put_aside() {
     house.write(ATTIC, "same", "in the backup");
     house.write(ATTIC, "old/own", "adopted");
     let inside = |name: &str| house.path(name).join("inside").to_str().unwrap().to_owned();
-    for (to, why) in [(inside("target"), "the target"), (inside("home1"), "the home"), (mirror.clone(), "--adopt")] {
+    for (to, why) in [(inside("target"), "the target"), (inside("home1"), "the state directory"), (mirror.clone(), "--adopt")] {
         house.fails(ATTIC, &["mirror", "add", &live, "--to", &to], 4, why);
     }
-    house.fails(NAS, &["mirror", "add", &live, "--to", &inside("nas")], 4, "is live on this device");
+    house.fails(NAS, &["mirror", "add", &live, "--to", &inside("nas")], 4, "is live on this node");
     house.fails(ATTIC, &["mirror", "add", &live, "--to", &mirror, "--adopt", "--auto", "60"], 2, "--stop");
     house.fails(
         ATTIC,

@@ -49,7 +49,7 @@ fn a_time_gives_the_last_backup_of_other_sources() {
     assert_eq!(times.each_ref().map(|time| cat_at(&b, "src/note", time)), ["one", "second"]);
     assert_eq!(times.each_ref().map(|time| b.expect(0, &["ls", "--at", time]).contains("removed/file")), [true, false]);
     let said = b.expect(0, &["restore", "latest", "src", "--at", &times[0], "--in-place"]);
-    assert!(said.contains("src is taken from backup 1, as it was at 2"), "{said}");
+    assert!(said.contains("src from checkpoint 1, as it was at 2"), "{said}");
     assert_eq!(fs::read(b.path("src/note")).unwrap(), b"one");
 
     b.says(4, &["ls", "--at", "yesterday"], "ZW-1434");
@@ -63,7 +63,7 @@ fn only_sources_that_can_be_followed_become_continuous() {
     let b = Bench::with_zone();
     let refused = |line: &str, why: &str| {
         let said = b.expect(2, &line.split(' ').collect::<Vec<_>>());
-        assert!(said.contains("cannot be continuous") && said.contains(why), "{line}: {said}");
+        assert!(said.contains("cannot be backed up continuously") && said.contains(why), "{line}: {said}");
     };
     refused("source add stream://s --command true --continuous", "only folders");
     refused("source add src --continuous --write-only", "write-only");
@@ -145,14 +145,14 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     for said in [b.expect(1, &["-q", "cat", "latest:src/brief"]), b.expect(0, &["versions", "src/brief"])] {
         assert_eq!(cat_at(&b, "src/brief", after(&said, "--at ")), "deleted in the gap");
     }
-    b.says(1, &["find", "brief"], "but in a moment");
-    b.says(0, &["diff", "1", "latest"], "lacks the newer moments");
+    b.says(1, &["find", "brief"], "but found in a recovery point");
+    b.says(0, &["diff", "1", "latest"], "without the newer recovery points");
     let said = b.expect(4, &["restore", "latest", "--at", &gap, "--to", "none"]);
     assert_eq!(
-        ["before: --at ", "after: --at "].map(|way| cat_at(&b, "src/note", after(&said, way))),
+        ["earlier time: --at ", "later time: --at "].map(|way| cat_at(&b, "src/note", after(&said, way))),
         ["stored", "unseen"]
     );
-    assert_eq!(b.expect(0, &["cat", after(&said, "before, write "), "src/note"]), "stored");
+    assert_eq!(b.expect(0, &["cat", after(&said, "before that time, specify "), "src/note"]), "stored");
     assert_eq!([cat_at(&b, "plain/note", &gap), cat_at(&b, "src/more", &later)], ["stored", "after the gap"]);
     assert!(checked(&b, &["versions", "src/more"]).pop().unwrap()["covered"].as_array().unwrap().len() >= 2);
     b.says(0, &["versions", "src"], "\na gap of ");
@@ -165,7 +165,7 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     b.expect(0, &["check", "--read-data"]);
     b.write("words", b.words());
     let recover = ["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--to", "fire"];
-    b.says(0, &recover, "its newest moment");
+    b.says(0, &recover, "its newest recovery point");
     assert_eq!(fs::read(b.restored("fire").join("more")).unwrap(), b"after the gap");
     for file in journals("target") {
         let mut bytes = fs::read(&file).unwrap();
@@ -177,7 +177,7 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     assert!(b.restored("rest").join("note").exists());
 
     b.expect(0, &["backup"]);
-    b.says(0, &["forget", "1"], "go with them: 1");
+    b.says(0, &["forget", "1"], "are deleted with them: 1");
     b.expect(0, &["source", "set", "src", "--continuous=no", "--write-only"]);
     b.says(0, &["source", "forget-keys", "src"], "in a journal");
 }

@@ -21,7 +21,7 @@ fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
     let ended = waiting.wait_with_output();
     let said = text(&ended);
     assert_eq!(ended.status.code(), Some(130), "{said}");
-    assert!(said.contains("goes on by itself") && said.contains("zoneward backup --stop"), "{said}");
+    assert!(said.contains("continues in the background") && said.contains("zoneward backup --stop"), "{said}");
     assert_eq!(b.status()["running"], 1);
     b.write("go", "");
     until("the backup ends", || (b.status()["checkpoints"] == 1).then_some(()));
@@ -58,7 +58,7 @@ fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
     let time = why.split_once("(attic, ").unwrap().1.split_once(')').unwrap().0;
     let second = time.parse::<jiff::Timestamp>().unwrap().as_second();
     assert!((before..=jiff::Timestamp::now().as_second()).contains(&second), "{why}");
-    let is_event = |line: &str| line.contains("a node was not let in") && line.contains(&format!("attic, {time}"));
+    let is_event = |line: &str| line.contains("a node was not allowed to join") && line.contains(&format!("attic, {time}"));
     until("the log has it", || fs::read_to_string(z.path("log")).unwrap().lines().any(is_event).then_some(()));
 }
 
@@ -67,7 +67,7 @@ fn a_zone_begins_without_a_target_and_each_command_leads_to_the_next() {
     let b = Bench::new();
     b.write("src/a", "a");
     b.expect(2, &["init", "--passphrase-on-targets"]);
-    b.says_all(0, &["init", "--name", "home"], &["recovery-kit.html", "next: zoneward target add"]);
+    b.says_all(0, &["init", "--name", "home"], &["recovery-kit.html", "1. Add a target", "zoneward target add"]);
     b.says(0, &["status"], "zoneward target add");
     b.says(7, &["backup", "src"], "zoneward target add");
     let _up = daemon(&b);
@@ -85,7 +85,7 @@ fn a_backup_counts_its_further_copies_and_forget_the_space_that_it_frees() {
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     for seed in [1, 2] {
         b.write("src/a", noise(seed, 512 << 10));
-        b.says(0, &["backup", "src", "--copies", "2", "--full"], "copies made on further targets: ");
+        b.says(0, &["backup", "src", "--copies", "2", "--full"], "copies created on other targets: ");
     }
     // Two copies of half a MiB, and a little for headers and padding.
     b.says_all(0, &["forget", "--keep-last", "1"], &["frees about 1.0", " MiB on the targets"]);
@@ -105,8 +105,8 @@ fn advice_fits_what_was_typed() {
         b.expect(0, &["backup", "src"]);
     }
     let said = b.expect(0, &["forget", "--keep-last", "1"]);
-    assert!(said.contains("too little room") && !said.contains(" 0 B"), "{said}");
+    assert!(said.contains("too little space") && !said.contains(" 0 B"), "{said}");
     b.says(2, &["restore", "latest"], "--in-place");
     let said = text(&b.run(&["notify", "add", "command", "/bin/false"]));
-    assert!(said.contains("exit code 0") && !said.contains("password"), "{said}");
+    assert!(said.contains("must exit with code 0") && !said.contains("password"), "{said}");
 }

@@ -68,7 +68,7 @@ fn a_zone_tells_once_when_its_sender_dies_and_then_its_majority() {
     zone.kill((dead + 1) % 3);
     zone.kill(3);
     until("the last device tells", || {
-        hook.requests()[before..].iter().any(|r| r.body.contains("no majority")).then_some(())
+        hook.requests()[before..].iter().any(|r| r.body.contains("no quorum")).then_some(())
     });
     assert_eq!((told(key, "new").len(), told(key, "resolved").len()), (1, 1), "{:?}", hook.told(key));
     // Channels need no majority either.

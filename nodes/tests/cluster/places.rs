@@ -25,11 +25,11 @@ fn only_a_copy_on_another_disk_protects_from_a_broken_disk() {
     assert_level(&b.status(), 5, "are on the same disk");
     b.expect(0, &["target", "add", "usb/target"]);
     b.expect(0, &["backup"]);
-    assert_level(&b.status(), 3, "one device");
+    assert_level(&b.status(), 3, "one node");
     fs::rename(b.path("usb/target"), b.path("usb/unplugged")).unwrap();
-    assert_level(&b.status(), 3, "one device");
+    assert_level(&b.status(), 3, "one node");
     b.write("zone/places.json", "{damaged");
-    assert_level(&b.status(), 3, "one device");
+    assert_level(&b.status(), 3, "one node");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_server_on_this_device_may_share_the_disk_until_its_domain_says_otherwise() 
     b.expect(0, &["backup", "src"]);
     assert_level(&b.status(), 5, "may be on the same disk");
     b.expect(0, &["target", "set", "first", "--domain", "site/usb"]);
-    assert_level(&b.status(), 3, "one device");
+    assert_level(&b.status(), 3, "one node");
     assert_eq!(b.json(&["target", "ls"])["targets"][0]["place"], "device");
 }
 
@@ -102,6 +102,6 @@ fn a_public_address_is_not_elsewhere_if_it_is_close_or_a_nodes_own() {
 fn a_folder_of_this_device_that_is_declared_elsewhere_gets_the_same_warning_from_add_and_set() {
     let b = Bench::with_zone();
     for line in ["target add second --domain office", "target set first --domain office"] {
-        b.says(0, &line.split(' ').collect::<Vec<_>>(), "counts as elsewhere only because of the place it was given");
+        b.says(0, &line.split(' ').collect::<Vec<_>>(), "counts as off-site only because of its configured location");
     }
 }

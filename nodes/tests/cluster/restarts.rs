@@ -92,7 +92,7 @@ fn a_command_between_two_daemons_waits_for_another_that_took_the_home() {
     let other = File::open(zone.home(0).join("home.lock")).unwrap();
     other.lock().unwrap();
     let mut command = background(&zone, 0, &["retention", "set", "--keep-last", "3"]);
-    says(&mut command, "another command works in this home");
+    says(&mut command, "another command is using this state directory");
     other.unlock().unwrap();
     ends_with(0, command);
 }
@@ -176,7 +176,7 @@ fn a_daemon_before_0_5_0_must_be_restarted_and_does_not_stop_the_upgrade() {
     let zone = Zone::new();
     let (plant, _passed) = relay(&zone);
     plant.send(Fault::OlderState).unwrap();
-    zone.fails(0, &["token", "ls"], 1, "an earlier release: restart it");
+    zone.fails(0, &["token", "ls"], 1, "an older release: restart it");
     plant.send(Fault::OlderState).unwrap();
     zone.ok(0, &["up", "--check"]);
 }

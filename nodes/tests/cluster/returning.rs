@@ -102,7 +102,7 @@ fn a_damaged_empty_or_missing_state_is_refetched_wherever_that_is_cut() {
             _ => fs::remove_file(&path).unwrap(),
         }
         let said = text(&zone.run(2, &["status"]));
-        assert!(said.contains("fetches the state") && !said.contains("recover"), "{round}: {said}");
+        assert!(said.contains("start the daemon to fetch the state") && !said.contains("recover"), "{round}: {said}");
         for point in ["refetch:before:1", "refetch:after:1"].into_iter().filter(|_| round == 2) {
             let mut up = zone.command(2, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
             let cut = up.env("ZONEWARD_POINT", point).output().unwrap();
@@ -148,13 +148,13 @@ fn an_old_copy_of_a_running_device_stays_out_until_a_person_restarts_it() {
     let mut zone = Zone::three();
     image_before(&mut zone, 2);
     let copy = begin(&zone, 9);
-    let said = says(&zone, 9, "hears another machine");
+    let said = says(&zone, 9, "has detected another machine");
     assert!(!said.contains("recover"), "{said}");
     // The original keeps its place, also over a restart.
     zone.kill(2);
     zone.start(2);
     backs_up(&zone, 2, 3);
-    assert!(text(&zone.run(9, &["backup"])).contains("hears another machine"));
+    assert!(text(&zone.run(9, &["backup"])).contains("has detected another machine"));
     zone.kill(2);
     drop(copy);
     zone.start(9);
@@ -169,9 +169,9 @@ fn without_a_majority_of_the_others_a_damaged_device_names_the_one_that_can_go_o
     damage(&zone, 2);
     (0..2).for_each(|i| zone.kill(i));
     let _waits = begin(&zone, 2);
-    says(&zone, 2, "no other device answers");
+    says(&zone, 2, "no other node responds");
     zone.start_at(1, &at[1]);
-    let said = says(&zone, 2, "type on second");
+    let said = says(&zone, 2, "run this on second");
     assert!(!said.contains("recover --target"), "{said}");
     zone.start_at(0, &at[0]);
     until("it has a state", || zone.run(2, &["node", "ls"]).status.success().then_some(()));
@@ -206,5 +206,5 @@ fn a_home_that_is_behind_or_removed_is_not_advised_to_write_over_the_zone() {
     zone.start(1);
     assert!(!zone.up[1].as_mut().unwrap().wait().unwrap().success());
     let removed = text(&zone.run(1, &["backup"]));
-    assert!(removed.contains("this device was removed") && !removed.contains("recover"), "{removed}");
+    assert!(removed.contains("this node was removed") && !removed.contains("recover"), "{removed}");
 }

@@ -19,7 +19,7 @@ use crate::support::{
     words_in,
 };
 
-const UNCONFIRMED: &str = "in a removal that the owner never confirmed";
+const UNCONFIRMED: &str = "a node removal that the owner never confirmed";
 
 fn client(zone: &Zone, i: usize) -> DaemonClient {
     DaemonClient::connect(&zone.home(i)).unwrap()
@@ -91,9 +91,9 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     };
     let (status, body) =
         until("the witness knows the token and the zone", || Some(post()).filter(|a| ![401, 503].contains(&a.0)));
-    assert!(status == 409 && body.contains("ZW-2065") && body.contains("ask another device"), "{status}: {body}");
+    assert!(status == 409 && body.contains("ZW-2065") && body.contains("send the request to another node"), "{status}: {body}");
     let add = refusal(&zone, 1, "/local/members", &MemberChange::Add { node, public_key });
-    assert!(add.contains("the owner did not let the device"));
+    assert!(add.contains("the owner has not approved the node"));
 
     zone.ok(1, &["key", "rotate"]);
     let file = |i| fs::read(zone.home(i).join("owner-key.json")).unwrap();
@@ -122,7 +122,7 @@ fn a_witness_that_asks_gets_no_secret_and_no_key_file() {
     stop(&mut zone, 2);
     for kind in [kind::SECRET, kind::OWNER_KEY] {
         let refused = until("the first device answers", || ask(&zone, 2, kind).err().filter(|e| e.contains("Refus")));
-        assert!(refused.contains("only a device that keeps the zone's data"), "{refused}");
+        assert!(refused.contains("only a node that holds the zone's data"), "{refused}");
     }
     stop(&mut zone, 1);
     let file = until("a member gets the file", || ask(&zone, 1, kind::OWNER_KEY).ok());
@@ -158,7 +158,7 @@ fn a_removal_without_the_passphrase_cuts_off_at_once_and_counts_after_a_fire_onc
     assert_eq!(head(&zone), (1, false));
     let seconded = recover(&zone, &[]);
     ends(&seconded, 0, "newest checkpoint 2");
-    assert!(!text(&seconded).contains("nothing shows"), "{}", text(&seconded));
+    assert!(!text(&seconded).contains("no proof that a quorum agreed"), "{}", text(&seconded));
 
     // While it is off, its mandate counts.
     zone.kill(1);
@@ -214,7 +214,7 @@ fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_
     zone.kill(1);
     assert_eq!(fs::read(pointer(&away)).unwrap(), stale);
     let mandated = recover(&zone, &[]);
-    for says in ["newest checkpoint 2", UNCONFIRMED, "target away shows an older state"] {
+    for says in ["newest checkpoint 2", UNCONFIRMED, "target away has older zone metadata"] {
         ends(&mandated, 0, says);
     }
 
@@ -227,7 +227,7 @@ fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_
         terminal.between(UNCONFIRMED, "[y/N]");
         terminal.type_line(answer);
         if code == 0 {
-            terminal.between("old zone", "happened");
+            terminal.between("old zone", "the same targets");
         } else {
             assert_eq!(terminal.exit_code(), Some(code));
             assert!(!zone.home(5).join("zone.redb").exists());
@@ -301,7 +301,7 @@ fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it()
     ends(&recover(&zone, &[]), 4, "ZW-2062");
     ends(&recover(&zone, &[]), 4, &format!("add --head {code}"));
     ends(&recover(&zone, &["--head", &code]), 0, "newest checkpoint 2");
-    assert!(zone.ok(0, &["status"]).contains("has not confirmed who votes now"));
+    assert!(zone.ok(0, &["status"]).contains("has not confirmed the current voting nodes"));
     zone.join(3, "fourth");
     until("the head has the owner's word", || (head(&zone) == (1, true)).then_some(()));
     assert!(!zone.ok(0, &["status"]).contains("node confirm"));
@@ -326,14 +326,14 @@ fn is_wiped(zone: &mut Zone, i: usize) {
 fn a_wipe_without_the_passphrase_cuts_off_at_once_and_happens_after_the_next_signature() {
     let mut zone = Zone::three();
     ask_for_wipe(&zone, 1, "second");
-    assert!(zone.ok(0, &["status"]).contains("the wipe of second waits"));
+    assert!(zone.ok(0, &["status"]).contains("wiping second requires"));
     let second = state(&zone, 0).nodes.remove(&id_of(&zone, "second")).unwrap();
     let back = MemberChange::Add { node: second.id, public_key: second.public_key };
-    assert!(refusal(&zone, 0, "/local/members", &back).contains("the owner did not let the device"));
+    assert!(refusal(&zone, 0, "/local/members", &back).contains("the owner has not approved the node"));
     until("the zone has a new secret", || (state(&zone, 0).zone.unwrap().secret_epoch == 2).then_some(()));
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
     assert!(without_passphrase(&zone, &wipe).contains("not wiped yet"), "twice is as good as once");
-    ends(&zone.command(0, &wipe).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap(), 12, "not the passphrase");
+    ends(&zone.command(0, &wipe).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap(), 12, "wrong passphrase");
     zone.kill(1);
     zone.start(1);
     until("its key is refused", || zone.home(1).join("refused-by.json").exists().then_some(()));
@@ -353,7 +353,7 @@ fn a_device_that_waits_for_its_wipe_is_wiped_by_a_command_on_itself_or_with_the_
     let mut zone = Zone::two("second");
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
     ask_for_wipe(&zone, 1, "second");
-    ends(&zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "this home was wiped");
+    ends(&zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "this state directory was wiped");
     is_wiped(&mut zone, 1);
     // A wrong passphrase stops no removal.
     let o = zone.command(0, &["node", "remove", "second"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
@@ -384,7 +384,7 @@ fn a_device_that_was_removed_while_it_slept_says_so() {
     let mut removed = zone.up[2].take().unwrap();
     until("its daemon ends", || removed.try_wait().unwrap());
     let said = zone.ok(2, &["status"]);
-    assert!(said.contains("this device was removed from the zone") && !said.contains("recover-quorum"), "{said}");
+    assert!(said.contains("this node was removed from the zone") && !said.contains("recover-quorum"), "{said}");
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn without_a_head_recover_goes_on_by_itself_only_with_a_state_of_the_only_voter(
         ends(&recover(&zone, &[]), 4, "ZW-2062");
     }
     assert!(!zone.home(10).join("zone.redb").exists(), "nothing was recovered");
-    ends(&recover(&zone, &["--only-this-target"]), 0, "nothing shows that most of the zone's voters agreed");
+    ends(&recover(&zone, &["--only-this-target"]), 0, "no proof that a quorum agreed");
 
     // A thief goes on with a copy of a device that the owner removes, and writes last.
     fs::write(&path, good).unwrap();
@@ -423,7 +423,7 @@ fn the_golden_zone_with_a_roster_is_recovered_and_gets_the_next_one() {
     let text_of = |key: &str| told[key].as_str().unwrap();
     copy_all(&golden.join("store"), &b.path("store"));
     let run = |args: &[&str]| b.command(args).env("ZONEWARD_PASSPHRASE", text_of("words")).output().unwrap();
-    ends(&run(&["recover", "--target", "store", "--to", "out"]), 0, "all files are back");
+    ends(&run(&["recover", "--target", "store", "--to", "out"]), 0, "all files are restored");
     assert_eq!(fs::read_to_string(b.arg("out") + text_of("path")).unwrap(), text_of("content"));
     b.expect(0, &["recover", "--finish"]);
     let confirmed = last_json(&run(&["--json", "node", "confirm"]));

@@ -150,7 +150,7 @@ fn look(h: &House) {
     h.ok(NAS, "restore latest:laptop:% --to %/above");
     h.has("%/above/ann", "laptop");
     h.says(0, NAS, "diff 1 2", "+ new      laptop:@/who");
-    h.says(0, NAS, "diff 1 2 nas:@", "0 new, 0 changed, 0 gone");
+    h.says(0, NAS, "diff 1 2 nas:@", "0 new, 0 changed, 0 removed");
     assert_eq!(h.ok(NAS, "checkpoints --source laptop:@").lines().count(), 3);
     h.ok(NAS, "source set laptop:@ --priority=-3");
     h.says(0, NAS, "source ls", "-3  1 copies  laptop  laptop:@");
@@ -187,18 +187,18 @@ fn restore(h: &House) {
     h.ok(LAPTOP, "restore latest nas:@ --to %/part");
     assert_eq!(names(&h.zone.path("part")), ["nas:"]);
     fs::remove_file(h.disk(NAS).join("who")).unwrap();
-    h.says(0, NAS, "restore latest --in-place", "only if you name them: laptop:@");
+    h.says(0, NAS, "restore latest --in-place", "only if you specify them: laptop:@");
     h.has("%/disk0", "nas");
     h.says(2, NAS, "restore latest @ laptop:@ --in-place", "ZW-1426");
     h.says(2, LAPTOP, "restore 1 --in-place", "ZW-1426");
     h.ok(NAS, "restore latest laptop:@ --in-place --delete");
     h.has("%/disk0", "laptop");
-    h.says(0, NAS, "rollback latest --apply", "laptop:@ stays as it is");
+    h.says(0, NAS, "rollback latest --apply", "laptop:@ is left unchanged");
     h.has("%/disk0", "nas");
 }
 
 fn remove(h: &House) {
-    h.says(0, NAS, "node replace laptop nas", "laptop:@ does not move");
+    h.says(0, NAS, "node replace laptop nas", "laptop:@ was not moved");
     assert_eq!(h.ok(NAS, "cat latest laptop:@/who"), "laptop");
     h.ok(NAS, "source remove @");
     h.says(1, NAS, "source remove @", "ZW-1408");
@@ -230,7 +230,7 @@ fn after_a_recovery_each_new_device_takes_the_place_of_one_lost_device() {
     h.says(0, NEW_LAPTOP, "node replace laptop laptop", "recover --rest");
     let fresh = h.disk(NEW_LAPTOP).join(".bashrc");
     fs::write(&fresh, "new").unwrap();
-    h.says(4, NEW_LAPTOP, "backup @", "lacks most of its stored files");
+    h.says(4, NEW_LAPTOP, "backup @", "is missing most of its backed-up files");
     fs::remove_file(fresh).unwrap();
     h.ok(NEW_LAPTOP, "restore latest --in-place");
     h.has("%/disk3", "laptop");
@@ -243,12 +243,12 @@ fn nested_sources_move_one_by_one_and_a_person_accepts_the_new_folder() {
     (0..5).for_each(|i| fs::write(h.disk(NAS).join(i.to_string()), "old").unwrap());
     h.ok(NAS, "backup @/who --copies 1");
     h.ok(NAS, "backup @ --copies 1");
-    h.says(0, NAS, "source set @ --node laptop", "on laptop, if it lacks the files");
+    h.says(0, NAS, "source set @ --node laptop", "if the files are missing on laptop");
     h.ok(NAS, "source set @/who --node laptop");
     h.ok(NAS, "source remove laptop:@/who");
     h.zone.catch_up(LAPTOP, NAS);
     for line in ["backup @", "backup @ --full"] {
-        h.says(4, LAPTOP, line, "lacks most of its stored files");
+        h.says(4, LAPTOP, line, "is missing most of its backed-up files");
     }
     h.ok(LAPTOP, "backup @ --allow-empty");
 }
@@ -261,7 +261,7 @@ fn a_catalog_that_is_out_of_reach_is_not_damaged() {
     fs::rename(h.zone.path("target"), h.zone.path("away")).unwrap();
     fs::remove_dir_all(h.zone.home(LAPTOP).join("catalogs")).unwrap();
     let said = h.expect(7, LAPTOP, "check");
-    assert!(said.contains("the catalog of backup [1, 2]") && !said.contains("DAMAGED"), "{said}");
+    assert!(said.contains("the catalog of checkpoint [1, 2]") && !said.contains("DAMAGED"), "{said}");
 }
 
 fn rescue(h: &House) {
@@ -290,7 +290,7 @@ fn the_api_keeps_paths_in_each_other_apart() {
     assert_eq!((status, &made["path"], &made["name"]), (201, &json!("@/who"), &json!("laptop:@/who")), "{made}");
     h.ok(NAS, "backup laptop:@/who");
     for change in ["laptop:@/who --node nas", "laptop:@/who --shared", "@ --node laptop", "@ --shared"] {
-        h.says(4, NAS, &format!("source set {change}"), "as one tree");
+        h.says(4, NAS, &format!("source set {change}"), "as one folder tree");
     }
     for (nodes, status) in [(json!([]), 409), (json!([laptop]), 201), (json!([laptop]), 409)] {
         assert_eq!(rest("POST /api/v1/sources", json!({"path": "@", "nodes": nodes})).0, status);
@@ -308,7 +308,7 @@ fn the_api_keeps_paths_in_each_other_apart() {
 fn a_salvage_without_the_state_keeps_the_files_of_both_devices() {
     let Some(h) = House::new() else { return };
     h.back_up_both();
-    h.says(5, NEW_NAS, "recover --target %/target --salvage --to %/out", "each has a folder of its own");
+    h.says(5, NEW_NAS, "recover --target %/target --salvage --to %/out", "each node has its own folder");
     let files = crate::support::files_below(&h.zone.path("out"));
     let mut owners = Vec::from_iter(files.iter().filter(|it| it.ends_with("who")).map(|it| fs::read(it).unwrap()));
     owners.sort();

@@ -23,7 +23,7 @@ fn secrets(zone: &Zone, i: usize) -> Vec<(u64, String)> {
 
 /// Whether the zone has nothing to hand round.
 fn handed_round(zone: &Zone, i: usize) -> Option<()> {
-    (!zone.ok(i, &["status"]).contains("a device that knew the zone's secret was removed")).then_some(())
+    (!zone.ok(i, &["status"]).contains("a node that knew the zone's secret was removed")).then_some(())
 }
 
 fn backup(zone: &Zone, i: usize, source: &Path) {

@@ -37,7 +37,7 @@ fn short_backups_end_beside_a_long_one_which_then_holds_them_all() {
     until("the laptop is at work again", || runs.exists().then_some(()));
     assert_eq!(zone.json(0, &["backup", "--stop", laptop.to_str().unwrap()])["stopped"][0]["seq"], 4);
     let stopped = stopped.wait_with_output();
-    assert!(!stopped.status.success() && text(&stopped).contains("given up"), "{}", text(&stopped));
+    assert!(!stopped.status.success() && text(&stopped).contains("cancelled"), "{}", text(&stopped));
 }
 
 #[test]

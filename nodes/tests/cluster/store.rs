@@ -196,10 +196,10 @@ fn disks_and_devices_are_replaced_while_it_serves_and_never_at_the_cost_of_a_cop
     let Some(mut s) = Store::new(3) else { return };
     (0..6).for_each(|n| s.put(0, n));
     s.store(0, &["check"]);
-    s.fails(1, &["store", "disk", "remove", &s.arg("disk1"), "--apply"], 4, "fewer devices than copies");
-    s.fails(0, &["node", "remove", "n1"], 4, "fewer devices than copies");
-    s.fails(0, &["store", "disk", "remove", &s.arg("disk1")], 4, "no disk of the store on this device");
-    s.fails(0, &["store", "disk", "add", &s.arg("disk1"), "--size", "1GiB"], 4, "no empty folder");
+    s.fails(1, &["store", "disk", "remove", &s.arg("disk1"), "--apply"], 4, "fewer nodes than copies");
+    s.fails(0, &["node", "remove", "n1"], 4, "fewer nodes than copies");
+    s.fails(0, &["store", "disk", "remove", &s.arg("disk1")], 4, "not one of the store's disks on this node");
+    s.fails(0, &["store", "disk", "add", &s.arg("disk1"), "--size", "1GiB"], 4, "not an empty folder");
 
     // A disk is unmounted. Nothing is written into its mount point.
     fs::rename(s.path("disk1"), s.path("unplugged")).unwrap();
@@ -249,7 +249,7 @@ fn buckets_keys_and_objects_outlast_a_torn_layout_another_number_of_copies_and_a
     let Some(mut s) = Store::new(1) else { return };
     assert_eq!(fs::metadata(s.path("keys.json")).unwrap().permissions().mode() & 0o777, 0o600);
     s.put(0, 0);
-    s.fails(0, &["store", "set", "--copies", "2", "--apply"], 4, "in no backup: 1");
+    s.fails(0, &["store", "set", "--copies", "2", "--apply"], 4, "not backed up: 1");
     s.ok(0, &["backup"]);
 
     // Garage's file is empty after a power cut. The second layout shows that the kept one came back.
@@ -272,7 +272,7 @@ fn buckets_keys_and_objects_outlast_a_torn_layout_another_number_of_copies_and_a
 
     s.store(0, &["set", "--copies", "2", "--apply"]);
     s.store(0, &["set", "--copies", "1", "--apply"]);
-    s.fails(0, &["store", "disk", "add", &s.arg("disk0"), "--size", "64MiB"], 4, "no empty folder");
+    s.fails(0, &["store", "disk", "add", &s.arg("disk0"), "--size", "64MiB"], 4, "not an empty folder");
     let come_back = |s: &Store, i: usize, disk: &str| {
         s.add_disk(i, disk, "64MiB");
         s.store(i, &["check"]);
@@ -280,7 +280,7 @@ fn buckets_keys_and_objects_outlast_a_torn_layout_another_number_of_copies_and_a
         assert_eq!(s.store(i, &["ls"])["reliability"]["number"], 6);
         // A program still has its key.
         s.put(i, 1);
-        s.fails(i, &["backup", "dfs://photos"], 4, "not restored yet");
+        s.fails(i, &["backup", "dfs://photos"], 4, "have not been restored yet");
         s.ok(i, &["restore", "latest", "dfs://photos", "--in-place"]);
         s.has(i, 0..2);
     };
@@ -301,7 +301,7 @@ fn a_bucket_goes_only_with_a_backup_and_a_full_store_takes_nothing_new() {
     let add =
         |name: &str, file: &str| ["store", "bucket", "add", name, "--credentials-file", &s.arg(file)].map(String::from);
     for (args, code, words) in [
-        (add("My_Photos", "new.json"), 2, "small letters"),
+        (add("My_Photos", "new.json"), 2, "lowercase letters"),
         (add("photos", "new.json"), 4, "bucket key photos"),
         (add("scans", "keys.json"), 1, "does not exist yet"),
     ] {
@@ -334,7 +334,7 @@ fn a_bucket_goes_only_with_a_backup_and_a_full_store_takes_nothing_new() {
     s.follow(0, "bucket-unsaved", "");
     s.ok(0, &["backup"]);
     s.put(0, 2);
-    s.fails(0, &["store", "bucket", "remove", "photos", "--apply"], 4, "in no backup: 1");
+    s.fails(0, &["store", "bucket", "remove", "photos", "--apply"], 4, "not backed up: 1");
     s.has(0, 0..3);
     s.ok(0, &["backup"]);
     assert_eq!(s.store(0, &["bucket", "remove", "photos", "--apply"])["buckets"], json!([]));
@@ -361,7 +361,7 @@ fn no_copies_are_moved_to_another_device_whose_disk_has_no_space() {
     s.shows(0, "its room", |store| {
         store["used_bytes"] == 20_000 && store["disks"].as_array().unwrap().iter().any(is_seen)
     });
-    let why = format!("n1:{} would have to take in", s.arg("small/store"));
+    let why = format!("n1:{} would have to receive", s.arg("small/store"));
     s.fails(0, &["store", "disk", "remove", &s.arg("disk0"), "--apply"], 4, &why);
     s.fails(1, &["node", "remove", "n0", "--yes"], 4, &why);
     (0..2).for_each(|i| s.zone.kill(i));
@@ -380,7 +380,7 @@ fn a_disk_without_space_takes_no_blocks_and_one_that_ran_full_is_read() {
     s.fails(0, &["store", "disk", "add", &s.arg("huge"), "--size", "9999TiB"], 2, "at most");
     let replace = ["store", "disk", "replace", &s.arg("disk0"), &s.arg("small/store"), "--apply"];
     fill(1 << 20);
-    s.fails(0, &replace, 4, "would have to take in");
+    s.fails(0, &replace, 4, "would have to receive");
     fill(10 << 20);
     s.ok(0, &replace);
 
@@ -425,10 +425,10 @@ fn a_garage_that_is_missing_or_of_another_release_is_refused_with_the_way_to_get
         assert!(done.status.code() == Some(code) && said.contains(words) && said.contains("garage=2.2"), "{said}");
     };
     let add = ["store", "disk", "add", disk.to_str().unwrap(), "--size", "1GiB"];
-    says(&add, 4, "needs the program garage");
+    says(&add, 4, "requires the garage program");
     says(&["doctor"], 3, "Release 2.2 is tested");
     fs::write(zone.path("script"), "#!/bin/sh\necho '{\"info\": {\"version\": \"v3.0.1\"}}'\n").unwrap();
     crate::support::install(&zone.path("script"), &bin.join("garage"));
-    says(&add, 4, "has release 3.0.1");
+    says(&add, 4, "has version 3.0.1");
     assert!(!disk.exists());
 }

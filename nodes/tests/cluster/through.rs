@@ -85,9 +85,9 @@ fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothin
     let copy = opened.state().copies.values().find(|c| c.is_stored()).unwrap();
     let disk = opened.target(copy.target).unwrap();
     for (done, why) in [
-        (disk.remove(copy.alias, copy.id), "at hand"),
-        (disk.put_object(copy.alias, ObjectName::Pointer, b"{}"), "at hand"),
-        (disk.open(copy.alias, copy.id).map(drop), "finished"),
+        (disk.remove(copy.alias, copy.id), "direct access to the target"),
+        (disk.put_object(copy.alias, ObjectName::Pointer, b"{}"), "direct access to the target"),
+        (disk.open(copy.alias, copy.id).map(drop), "already complete"),
         (disk.list(ZoneAlias::random()).map(drop), "other zones"),
     ] {
         assert!(done.unwrap_err().to_string().contains(why), "{why}");
@@ -97,9 +97,9 @@ fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothin
     assert_eq!(zone.run(1, &["check", "--read-data"]).status.code(), Some(5));
 
     zone.ok(0, &["node", "mark-faulty", "laptop"]);
-    until("a faulty device is refused", || zone.ok(1, &["status"]).contains("gets no target").then_some(()));
+    until("a faulty device is refused", || zone.ok(1, &["status"]).contains("cannot use another node's targets").then_some(()));
     zone.kill(1);
-    assert!(zone.ok(1, &["status"]).contains("while zoneward up runs on both"));
+    assert!(zone.ok(1, &["status"]).contains("while zoneward up is running on both"));
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn a_backup_ends_by_itself_after_either_device_died_in_the_middle_of_a_sector() 
     until("another sector is begun", || unfinished(&disk).pop());
     zone.kill(2);
     until("the limit is lifted", || zone.run(1, &["schedule", "limit", "--clear"]).status.success().then_some(()));
-    until("the laptop names the cure", || zone.ok(1, &["status"]).contains("switch desktop on").then_some(()));
+    until("the laptop names the cure", || zone.ok(1, &["status"]).contains("turn desktop on").then_some(()));
     zone.start(2);
     until("it is backed up by itself", || reads(&zone, 1, &dir.join("a")));
     until("nothing is left over", || unfinished(&disk).is_empty().then_some(()));

@@ -95,7 +95,7 @@ fn the_advice_frees_a_target_that_a_journal_has_filled() {
     until("the journal finds no room", || text(&b.run(&["status"])).contains("is full").then_some(()));
 
     b.expect(0, &["forget", "--older-half", "--apply", "--now"]);
-    b.says(0, &["prune", "--apply", "--owner"], "the next backup gives them up");
+    b.says(0, &["prune", "--apply", "--owner"], "the next backup discards them");
     b.expect(0, &["backup"]);
     b.write("src/note", "afterwards");
     moment(&b, "src/note");
@@ -125,7 +125,7 @@ fn files_that_another_device_reads_outlast_forget_and_prune() {
     output.read_exact(&mut read).unwrap();
 
     zone.ok(1, &["forget", "1", "--apply", "--now"]);
-    zone.fails(1, &["prune", "--apply", "--owner"], 0, "reads from a backup");
+    zone.fails(1, &["prune", "--apply", "--owner"], 0, "is reading a checkpoint");
     // Two more heads, so the publisher has had its turn.
     back_up(b"third");
     back_up(b"fourth");

@@ -49,10 +49,10 @@ fn a_switch_moves_every_write_or_nothing() {
     let house = House::new(2).with_program(&[]);
     let (there, back) = (house.switch(NAS, ATTIC), house.switch(ATTIC, NAS));
     house.fails(ATTIC, &["mirror", "takeover", &house.arg(ATTIC), "--apply"], 4, "mirror switch");
-    house.fails(ATTIC, &words(&back), 4, "is not live on this device");
+    house.fails(ATTIC, &words(&back), 4, "is not live on this node");
 
     fs::write(house.path("stop-nas-fails"), "").unwrap();
-    house.fails(NAS, &words(&there), 8, "exit code 3");
+    house.fails(NAS, &words(&there), 8, "exited with code 3");
     house.sees("start-nas");
     fs::remove_file(house.path("stop-nas-fails")).unwrap();
 
@@ -268,7 +268,7 @@ fn a_takeover_without_a_target_tells_that_the_mirror_has_lost_a_file() {
     house.write(ATTIC, "rows", "");
     let takeover = ["mirror", "takeover", &house.arg(ATTIC), "--apply"];
     until("nas counts as dead", || house.run(ATTIC, &takeover[..3]).status.success().then_some(()));
-    house.fails(ATTIC, &takeover, 0, "differs from its backup");
+    house.fails(ATTIC, &takeover, 0, "differs from its checkpoint");
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn a_takeover_with_an_older_backup_becomes_the_newest_and_the_later_work_is_put_
     assert!(!house.run(NAS, &["backup"]).status.success());
     house.catch_up(ATTIC, NAS);
     let takeover = ["takeover", &house.arg(ATTIC), "--checkpoint", "1", "--apply"];
-    house.fails(ATTIC, &[&["mirror"], &takeover[..]].concat(), 4, "answers");
+    house.fails(ATTIC, &[&["mirror"], &takeover[..]].concat(), 4, "is still responding");
     house.ok(NAS, &["source", "set", &house.arg(NAS), "--before", ""]);
     house.catch_up(ATTIC, NAS);
 

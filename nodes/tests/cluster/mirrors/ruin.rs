@@ -77,7 +77,7 @@ fn after_slow_corruption_the_good_version_is_built_again_and_outlasts_a_switch()
 
     house.write(ATTIC, "50.txt", "written into a shared file");
     assert_eq!(letters::readable(&first), 99);
-    house.fails(ATTIC, &["mirror", "update"], 0, "look ruined");
+    house.fails(ATTIC, &["mirror", "update"], 0, "look encrypted or damaged");
     house.keeps(100);
     house.are_equal();
 
@@ -120,7 +120,7 @@ fn a_full_disk_keeps_the_good_version_but_does_not_stop_for_a_lost_one() {
     house.back_up_alone();
     assert!(!house.run(ATTIC, &["mirror", "update"]).status.success());
     fs::remove_dir_all(house.keeps(100)).unwrap();
-    house.fails(ATTIC, &["mirror", "update"], 0, "may be missing beside the mirror");
+    house.fails(ATTIC, &["mirror", "update"], 0, "may not have been saved next to the mirror");
     house.write(NAS, "book", "goes on");
     house.back_up(NAS, ATTIC);
     house.are_equal();
@@ -133,13 +133,13 @@ fn with_an_alarm_auto_waits_and_the_good_version_needs_no_target() {
     letters::ruin(&house.folder(NAS), 0..30);
     house.back_up(NAS, ATTIC);
     let said = house.preview();
-    assert!(said.contains("look ruined") && said.contains("--newest --apply"), "{said}");
+    assert!(said.contains("look encrypted or damaged") && said.contains("--newest --apply"), "{said}");
     assert_eq!(house.mirror(ATTIC, &["takeover", &house.arg(ATTIC)])["sources"][0]["suspect"]["alarm"], "ruined");
     house.waits_for_a_person();
     for file in crate::support::sector_files(&house.path("target")) {
         fs::remove_file(file).unwrap();
     }
-    house.chooses(&said, "without later work: ");
+    house.chooses(&said, "without later changes: ");
     assert_eq!(letters::readable(&house.folder(ATTIC)), 100);
     assert!(house.trouble(ATTIC, "takeover-waits").is_none());
 }
@@ -152,7 +152,7 @@ fn with_corrupted_moments_auto_waits_and_the_newest_files_can_be_repaired() {
     house.waits_for_a_person();
     assert_eq!(letters::readable(&house.folder(ATTIC)), 100);
     fs::remove_file(house.path("closed")).unwrap();
-    house.chooses(&said, "with the suspect ones: ");
+    house.chooses(&said, "including the suspicious ones: ");
     assert_eq!(letters::readable(&house.folder(ATTIC)), 70);
     house.ok(ATTIC, &["undo", &house.arg(ATTIC), "--apply"]);
     assert_eq!((letters::readable(&house.folder(ATTIC)), house.read(ATTIC, "invoice")), (100, "paid".into()));
@@ -167,6 +167,6 @@ fn a_plain_takeover_leaves_corrupted_moments_out() {
     let moved = house.mirror(ATTIC, &["takeover", &house.arg(ATTIC), "--apply"]);
     assert_eq!(moved["sources"][0]["suspect"]["ruined_in_moments"], 30);
     assert_eq!(letters::readable(&house.folder(ATTIC)), 100);
-    house.chooses(&said.replace("DIR", house.path("rest").to_str().unwrap()), "to get it after the takeover: ");
+    house.chooses(&said.replace("DIR", house.path("rest").to_str().unwrap()), "to restore it after the takeover: ");
     assert!(crate::support::files_below(&house.path("rest")).iter().any(|file| file.ends_with("invoice")));
 }

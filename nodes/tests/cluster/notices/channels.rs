@@ -57,7 +57,7 @@ fn mail_arrives_with_each_kind_of_tls_and_each_failure_names_its_cause() {
         (2, format!("{plain} --tls none {login}"), "never sent without TLS"),
         (2, format!("{starttls} --user ann"), "--password-file"),
         (2, format!("{starttls} --ca-file key.pem"), "no certificate"),
-        (2, format!("{starttls} --from ann"), "not a mail address"),
+        (2, format!("{starttls} --from ann"), "not an email address"),
     ] {
         let said = add(&b, code, &format!("mail ann@home.example --server {rest}"));
         assert!(said.contains(cause), "{rest}: {said}");
@@ -122,7 +122,7 @@ fn a_subscriber_of_a_real_ntfy_gets_the_notice() {
     fail_backup(&b);
     let messages = ntfy.messages("planted-topic");
     let titles: Vec<_> = messages.iter().map(|m| m["title"].as_str().unwrap()).collect();
-    assert_eq!(titles, ["Zoneward Bäckerei 备份: test", "Zoneward Bäckerei 备份: 1 new trouble"]);
+    assert_eq!(titles, ["Zoneward Bäckerei 备份: test", "Zoneward Bäckerei 备份: 1 new problem"]);
     assert!(messages[1]["message"].as_str().unwrap().contains("ZW-1401"), "{messages:?}");
 }
 
@@ -172,7 +172,7 @@ fn a_timer_tells_a_webhook_and_a_ping_once_and_says_when_that_fails() {
     fail_backup(&b);
     b.says(0, &["status"], "zoneward notify test webhook");
     b.says(7, &["notify", "test", "webhook"], "500");
-    b.says(0, &["notify", "ls"], "FAILS since");
+    b.says(0, &["notify", "ls"], "FAILING since");
     hook.status.store(200, Ordering::SeqCst);
     for _ in 0..2 {
         b.expect(4, &["backup"]);
@@ -199,7 +199,7 @@ fn a_command_gets_json_and_runs_only_where_it_is_allowed() {
     let got =
         || fs::read_to_string(&out).unwrap().lines().map(|l| serde_json::from_str(l).unwrap()).collect::<Vec<Value>>();
     assert_eq!(got()[0]["schema"], "zoneward.notice/1");
-    assert!(add(&b, 7, "command /bin/false").contains("exit code 1"));
+    assert!(add(&b, 7, "command /bin/false").contains("exited with code 1"));
     add(&b, 2, "command no-such-program");
     fs::remove_file(b.path("zone/allowed-commands")).unwrap();
     b.says(7, &["notify", "test"], "not allowed");
@@ -222,8 +222,8 @@ fn channels_are_replaced_and_removed_and_a_damaged_list_stops_no_backup() {
 
     b.write("zone/secrets/notices.json", r#"{"channels": "planted"}"#);
     b.says(1, &["notify", "ls"], "ZW-2204");
-    b.says(0, &["backup"], "no notice was sent");
-    b.says(3, &["doctor"], "cannot send notices");
+    b.says(0, &["backup"], "no notification was sent");
+    b.says(3, &["doctor"], "cannot send notifications");
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn channels_come_back_with_a_recovery_and_tell_again_but_no_command_does() {
     fs::remove_dir_all(b.path("zone")).unwrap();
     secret(&b, &words);
     let said = b.expect(0, &["--passphrase-file", "secret", "recover", "--target", "target", "--in-place"]);
-    assert!(said.contains("channel webhook is back") && said.contains("channel command ran a command"), "{said}");
+    assert!(said.contains("restored notification channel webhook") && said.contains("channel command ran a command"), "{said}");
     assert_eq!(names(&b), [json!("webhook")]);
     assert_eq!(fs::metadata(b.path("zone/secrets/notices.json")).unwrap().permissions().mode() & 0o777, 0o600);
     b.expect(0, &["backup"]);

@@ -37,7 +37,7 @@ fn each_service_gets_its_own_form_and_only_its_receipt_counts() {
     let got = servers.each_ref().map(Recorder::last);
     for ((line, place, _), request) in services.iter().zip(&got) {
         let text = request.json().pointer(place).unwrap().as_str().unwrap().to_owned();
-        assert!(text.contains("备份: 1 new trouble") && text.contains("ZW-1401"), "{line}: {text}");
+        assert!(text.contains("备份: 1 new problem") && text.contains("ZW-1401"), "{line}: {text}");
         assert_eq!(text.starts_with("告警 Zoneward"), line.contains("--keyword"));
     }
     assert!(got[1].line.contains("&sign=") && got[4].line.ends_with("&wait=true"));

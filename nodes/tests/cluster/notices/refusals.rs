@@ -77,7 +77,7 @@ fn a_reader_whose_address_is_gone_is_named_and_the_other_gets_each_mail_once() {
     fail_backup(&b);
     assert_eq!(count(), 2);
     b.says(0, &["status"], "zoneward notify test mail");
-    b.says(7, &["notify", "test"], "refuses the address bo@home.example");
+    b.says(7, &["notify", "test"], "rejected the address bo@home.example");
     let book = DeliveryFile::of_home(&b.path("zone")).read().unwrap();
     assert!(book.told.iter().any(|(key, _)| key.ends_with("backup-failed")), "it would be sent again");
 
@@ -86,7 +86,7 @@ fn a_reader_whose_address_is_gone_is_named_and_the_other_gets_each_mail_once() {
     assert_eq!(count(), 3);
     *gone.lock().unwrap() = "nobody";
     b.expect(0, &["notify", "test"]);
-    assert!(!b.expect(0, &["notify", "ls"]).contains("FAILS"));
+    assert!(!b.expect(0, &["notify", "ls"]).contains("FAILING"));
 }
 
 #[test]

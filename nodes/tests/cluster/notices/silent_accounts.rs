@@ -41,7 +41,7 @@ fn a_server_gets_no_command_and_its_user_owns_the_channels_that_root_adds() {
     let (b, hook) = (Bench::new(), Recorder::start());
     b.says(2, &["notify", "--data", "src", "ls"], "no target server keeps its data in src");
     b.expect(0, &["target", "token", "add", "--data", "server", "--account", "ann"]);
-    b.says(2, &["notify", "--data", "server", "add", "command", "/bin/true"], "runs no commands");
+    b.says(2, &["notify", "--data", "server", "add", "command", "/bin/true"], "cannot run commands");
     let Some(()) = admit_ann(&b) else { return };
     give(&b.path("server"), ANN);
     b.expect(0, &["notify", "--data", "server", "add", "ping", &hook.url("/")]);

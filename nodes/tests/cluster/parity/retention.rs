@@ -139,7 +139,7 @@ fn rules_grace_and_pruning_are_set_and_refused_alike() {
 
     // Beside another setting, the command line only warns of rules that keep nothing. And it can ask the owner.
     let done = p.cli.run("retention set --keep-last 0 --grace 1d --owner");
-    assert!(text(&done).contains("the rules stay as they were"), "{}", text(&done));
+    assert!(text(&done).contains("the policy is unchanged"), "{}", text(&done));
     assert_eq!(last_json(&done)["grace_s"], 86_400);
 }
 

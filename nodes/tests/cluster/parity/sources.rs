@@ -77,7 +77,7 @@ fn sources_are_added_alike() {
     // A source may hold the state directory, which backups leave out.
     let (done, answer) = (p.cli.run("source add {dir}"), p.rest.send(&post(json!({"path": "{dir}"}))));
     for told in [text(&done), answer.ok(201)["warnings"].to_string()] {
-        assert!(told.contains("holds files of the target first"), "{told}");
+        assert!(told.contains("contains files of target first"), "{told}");
     }
 }
 

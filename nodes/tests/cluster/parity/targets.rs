@@ -164,7 +164,7 @@ fn settings_are_changed_and_refused_alike() {
     assert!(state["cellar"].is_object() && state["first"].is_null(), "{state}");
 
     // Only the command line takes a bare number of bytes, or an address.
-    assert!(text(&p.cli.run("target set usb --quota 500")).contains("holds no backup"));
+    assert!(text(&p.cli.run("target set usb --quota 500")).contains("too small for any backup"));
     assert_eq!(subject(&p.cli)["usb"]["quota"], 500);
     p.rest.send(&("PATCH /targets/{target:usb}", json!({"quota": "500"}))).problem(422, 3010);
     assert_eq!(p.rest.send(&("PATCH /targets/{target:usb}", json!({"url": "{dir}/usb"}))).status / 100, 4);
@@ -226,7 +226,7 @@ fn both_doubt_a_folder_in_a_source_and_miss_any_lost_copy() {
     let lines = tested(&p.rest, &test)["lines"].take();
     assert_eq!([&lines[2]["step"], &lines[2]["state"]], ["list", "failed"]);
 
-    let doubt = "the folder lies in the source";
+    let doubt = "the folder is inside the source";
     assert!(text(&p.cli.run("target add {dir}/docs/usb")).contains(doubt));
     let tried = tested(&p.rest, &("POST /target-tests", json!({"address": "{dir}/docs/usb"})));
     assert!(tried["warnings"][0].as_str().unwrap().contains(doubt), "{tried}");
