@@ -61,8 +61,8 @@ fn a_server_named_in_another_programs_way_is_refused_with_the_right_form() {
     for (typed, advice) in [
         ("ann@nas:backups", "sftp://host/folder"),
         ("192.0.2.5:/backups", "sftp://host/folder"),
-        ("https://cloud.example/dav", "the kind of server"),
-        ("sftp://ann@nas/backups", "file of credentials"),
+        ("https://cloud.example/dav", "the server type"),
+        ("sftp://ann@nas/backups", "credentials file"),
         ("sftp://nas/backups", "host_key"),
         ("s3://nas:9000/bucket", "secret_access_key"),
     ] {

@@ -354,7 +354,7 @@ fn a_terminal_gets_a_short_status_and_a_pipe_gets_all() {
     let shown = |args: &[&str]| Terminal::run(b.command(args)).1;
     let short = shown(&["status"]);
     assert!(short.lines().count() <= 12 && short.contains("  backed up ") && short.contains("status --all"), "{short}");
-    for detail in ["\nhead ", "\nreliability ", "backup sector"] {
+    for detail in ["\nhead record ", "\nsafety rating ", "backup sector"] {
         assert!(!short.contains(detail), "{short}");
         assert!(shown(&["status", "--all"]).contains(detail) && b.expect(0, &["status"]).contains(detail), "{detail}");
     }
@@ -378,7 +378,7 @@ fn without_sudo_nobody_is_led_to_a_second_zone_unawares() {
         let ann = "setpriv --reuid 65534 --regid 65534 --clear-groups";
         let said =
             text(&shell(&like, &format!("unshare -m sh -c 'mount --bind lib /var/lib && {ann} ./zoneward {line}'")));
-        assert!(said.contains("type sudo before the command"), "{line}: {said}");
+        assert!(said.contains("run the command with sudo"), "{line}: {said}");
     }
 }
 

@@ -114,11 +114,11 @@ fn with_one_film() -> Bench {
 #[test]
 fn the_older_backup_is_named_and_the_zone_goes_on_from_it() {
     let b = with_one_film();
-    b.says_all(0, &["status"], &["cloud alone restores backup 2 of", "letters it restores the later backup 5 of"]);
+    b.says_all(0, &["status"], &["checkpoint on target cloud: 2 of", "letters it has the newer checkpoint 5 of"]);
     crate::support::copy_all(&b.path("target"), &b.path("spared"));
     burn(&b);
     let in_place = [&RECOVER[..5], &["--in-place"]].concat();
-    b.says_all(0, &in_place, &["films comes from backup 2 of 20", "restore 5 "]);
+    b.says_all(0, &in_place, &["films comes from checkpoint 2 of 20", "restore 5 "]);
     assert_eq!(content(b.path("src")), ("newer".into(), 1));
     fs::rename(b.path("spared"), b.path("target")).unwrap();
     b.expect(0, &["restore", "5", &b.arg("src/films"), "--to", "later"]);
@@ -147,7 +147,7 @@ fn a_changed_statement_excuses_nothing() {
     head["behind"]["text"] = head["behind"]["text"].as_str().unwrap().replace(":2}", ":0}").into();
     fs::write(&path, head.to_string()).unwrap();
     burn(&b);
-    b.says(7, &RECOVER, "backup 5 lacks 2 sectors");
+    b.says(7, &RECOVER, "checkpoint 5 is missing 2 sectors");
     if let Some(mut script) = rescue(&b) {
         assert!(exits(3, &mut script).contains("incomplete or missing"));
     }
@@ -204,7 +204,7 @@ fn a_typed_backup_takes_the_home_from_one_that_only_copies() {
     b.expect(11, &["backup", "--stop"]);
     write(&b, "src/letters/note", "the newest");
     let _second = back_up_letters(&b);
-    ends(&first.wait_with_output(), 3, "a later backup waits for this home");
+    ends(&first.wait_with_output(), 3, "another backup is waiting for this state directory");
     until("the letters are safe", || (claim(&b, "letters") == 4).then_some(()));
     assert_eq!(claim(&b, "films"), 0);
 }

@@ -60,7 +60,7 @@ fn a_source_lies_only_on_its_targets_and_shares_nothing_also_after_a_prune() {
 fn a_later_choice_leaves_the_shared_sectors_and_a_prune_empties_the_other_target() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);
-    b.says_all(0, &["source", "set", "private", "--target", "usb"], &["stays on target first", "stores that again"]);
+    b.says_all(0, &["source", "set", "private", "--target", "usb"], &["remains on target first", "store that data again"]);
     b.says(0, &["backup"], "is stored again");
     assert_eq!(b.json(&["backup"])["sectors"], 0);
     b.expect(0, &["backup", "private", "--full"]);
@@ -82,7 +82,7 @@ fn its_backups_follow_a_source_to_a_new_disk_and_its_last_target_cannot_leave() 
     }
     b.expect(0, &["source", "set", "private", "--target", "new", "--target", "usb"]);
     b.expect(0, &["target", "evacuate", "usb"]);
-    assert!(text(&b.run(&["source", "set", "src", "--target", "usb"])).contains("is being emptied"));
+    assert!(text(&b.run(&["source", "set", "src", "--target", "usb"])).contains("is being evacuated"));
     b.expect(0, &["backup", "private"]);
     b.expect(0, &["target", "remove", "usb"]);
     assert_eq!(b.json(&["backup", "private"])["sources"][0]["new_bytes"], 0);
@@ -101,9 +101,9 @@ fn without_its_target_a_source_is_refused_by_name_and_the_others_go_on() {
     b.write("private/more", noise(4, 2 * MIB));
     b.write("src/more", "news");
     fs::rename(b.path("usb"), b.path("drawer")).unwrap();
-    b.says(7, &["backup"], "none can be written to now: usb");
+    b.says(7, &["backup"], "not writable at present: usb");
     assert_eq!(mib(&b, "target"), 1);
-    b.says(0, &["status"], "bring back a target that the source has chosen");
+    b.says(0, &["status"], "reconnect a target that is selected for the source");
     restores_without(&b, "src", "drawer");
     fs::rename(b.path("drawer"), b.path("usb")).unwrap();
     b.expect(0, &["backup"]);
@@ -132,8 +132,8 @@ fn a_device_writes_to_its_chosen_target_through_another_although_it_has_one_at_h
 fn each_other_way_to_a_target_is_named_or_closed() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);
-    b.says(0, &["source", "set", "private", "--target", "usb"], "Any target may get those");
-    b.says(0, &["target", "add", "new", "--name", "new"], "Any target may get those");
+    b.says(0, &["source", "set", "private", "--target", "usb"], "may be copied to any target");
+    b.says(0, &["target", "add", "new", "--name", "new"], "may be copied to any target");
 
     b.expect(0, &["source", "remove", "private"]);
     b.expect(0, &["backup", "private"]);

@@ -90,7 +90,7 @@ fn usage_errors_have_a_number_and_say_what_helps() {
     // A passphrase file is told of where others can read it, and where it is not there.
     b.write("pass", PASSPHRASE);
     let sector = |file: &str| b.command(&["key", "show-recovery", "--passphrase-file", file]).output().unwrap();
-    let told = |o: &std::process::Output| String::from_utf8_lossy(&o.stderr).contains("others can read");
+    let told = |o: &std::process::Output| String::from_utf8_lossy(&o.stderr).contains("other users can read");
     set_mode(b.path("pass"), 0o644);
     assert!(told(&sector("pass")));
     set_mode(b.path("pass"), 0o600);

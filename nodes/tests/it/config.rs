@@ -89,7 +89,7 @@ fn a_zone_is_written_as_it_was_described_and_the_file_has_every_key() {
         let answer = last_json(&run(&b, same, &["diff", "--json", "--remove"]));
         assert_eq!([&answer["changes"], &answer["only_in_zone"], &answer["skipped"]], [&json!([]); 3], "{answer}");
     }
-    assert!(expect(&b, 0, &file, &["apply"]).contains("nothing had to be changed"));
+    assert!(expect(&b, 0, &file, &["apply"]).contains("no changes were needed"));
     assert!(all_stored(&b) == before);
 
     let mut seen = BTreeSet::from_iter(UNSEEN.split_whitespace().map(str::to_owned));
@@ -147,12 +147,12 @@ fn a_file_with_a_mistake_changes_nothing_and_the_error_has_its_line() {
     // These come first, and would change something.
     let good = format!("{SMALL}before = 'true'\n[[target]]\nname = 'new'\nurl = 'new'\n[[source]]\npath = 'share'\n");
     for (bad, line, code, cause) in [
-        ("[[schedule]]\nname = 'a'\ncron = '61 * * * *'", 3, 2, "cron line"),
+        ("[[schedule]]\nname = 'a'\ncron = '61 * * * *'", 3, 2, "cron expression"),
         ("[[schedule]]\nname = 'a'\nsource = 'nowhere'", 3, 1, "is not a source"),
-        ("[[source]]\npriority = 1\npath = 'nowhere'", 3, 1, "cannot be read"),
-        ("[[source]]\npath = 'private'\ntarget = 'ubs'", 3, 1, "no target is called"),
+        ("[[source]]\npriority = 1\npath = 'nowhere'", 3, 1, "cannot read the source"),
+        ("[[source]]\npath = 'private'\ntarget = 'ubs'", 3, 1, "no target named"),
         ("[[source]]\npath = 'private'\ncommand = 'true'", 3, 2, "does not apply"),
-        ("[[source]]\npath = 'private'\ncontinuous = true\nwrite-only = true", 3, 2, "cannot be continuous"),
+        ("[[source]]\npath = 'private'\ncontinuous = true\nwrite-only = true", 3, 2, "cannot be backed up continuously"),
         ("[[source]]\npath = 'share/'", 1, 2, "an earlier table"),
         ("[[source]]\npath = 'postgres://a'\nfrom = 'CLOSED'", 1, 8, "postgres://a"),
         ("[[target]]\nname = 'inner'\nurl = 'new/inner'", 3, 4, "overlap"),
@@ -161,7 +161,7 @@ fn a_file_with_a_mistake_changes_nothing_and_the_error_has_its_line() {
         ("[[mirror]]\nsource = 'src'\ncheck = 'true'", 3, 2, "only with --auto"),
         ("[[person]]\nname = 'Ann'\nrole = 'owner'\npassword-file = 'env:NONE'", 4, 2, "NONE is not set"),
         ("[[person]]\nname = 'Ann'\nrole = 'owner'\npassword-file = 'secret'", 4, 2, "hard to guess"),
-        ("[[notify]]\nkind = 'ping'\nurl = 'http://CLOSED/a'", 1, 7, "the test did not arrive"),
+        ("[[notify]]\nkind = 'ping'\nurl = 'http://CLOSED/a'", 1, 7, "was not delivered"),
     ] {
         let said = expect(&b, code, &format!("{good}{bad}").replace("CLOSED", &closed), &["apply"]);
         let place = format!("zone.toml, line {}: ", good.lines().count() + line);
@@ -222,8 +222,8 @@ fn a_device_allows_only_what_the_file_says() {
     // As if another device had added the source and its command.
     fs::remove_file(b.path("zone/allowed-commands")).unwrap();
     b.expect(0, &["source", "disallow", "src"]);
-    assert!(expect(&b, 0, SMALL, &["apply"]).contains("a command or a place for it that the file lacks"));
-    b.says(0, &["config", "export"], "is not allowed on this device");
+    assert!(expect(&b, 0, SMALL, &["apply"]).contains("a command or a location for it that is not in the file"));
+    b.says(0, &["config", "export"], "is not allowed on this node");
     b.expect(4, &["backup"]);
     assert!(expect(&b, 14, &with_command, &["diff"]).contains("allowed-here: false -> true"));
     b.expect(4, &["backup"]);
@@ -237,7 +237,7 @@ fn a_misspelt_device_costs_no_source_and_the_last_schedule_stays() {
     expect(&b, 0, &format!("{SMALL}[[schedule]]\nname = 'weekly'\ncron = '0 2 * * 0'"), &["apply", "--init"]);
     let before = export(&b);
     let said = expect(&b, 0, &format!("{SMALL}node = 'misspelt'"), &["apply", "--remove"]);
-    assert!(said.contains("no device is called") && said.contains("? schedule weekly"), "{said}");
+    assert!(said.contains("no node named") && said.contains("? schedule weekly"), "{said}");
     assert_eq!(export(&b), before);
 }
 
@@ -259,7 +259,7 @@ fn a_secret_of_a_channel_is_never_shown_and_follows_it_to_no_other_server() {
     assert!(expect(&b, 14, &moved, &["diff"]).contains("token-file: \"…\" -> -"));
 
     let pasted = channel("slack", "url-file = 'https://chat.example/hunter2'");
-    assert!(expect(&b, 2, &pasted, &["diff"]).contains("takes no URL"));
+    assert!(expect(&b, 2, &pasted, &["diff"]).contains("takes a file name, not a URL"));
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn no_second_zone_is_made_under_another_host_name_or_beside_a_kit() {
     expect(&b, 0, &file, &["apply", "--init"]);
     fs::remove_dir_all(b.path("zone")).unwrap();
     let renamed = SMALL.replace("url = 'usb'", "url = 'usb'\nnode = 'former-name'");
-    assert!(expect(&b, 4, &renamed, &["apply", "--init"]).contains("holds a zone already"));
+    assert!(expect(&b, 4, &renamed, &["apply", "--init"]).contains("already contains a zone"));
     fs::rename(b.path("usb"), b.path("unmounted")).unwrap();
     assert!(expect(&b, 4, &file, &["apply", "--init"]).contains("may have been lost"));
     assert!(!b.path("zone/zone.redb").exists());
@@ -293,7 +293,7 @@ fn a_daemon_makes_its_zone_once_and_applies_only_edits() {
     let file = format!("{SMALL}priority = 5\n");
     let refused = |file: &str, code| ended_with(code, &container(&b, file).output().unwrap());
     assert!(
-        refused(&file.replace("[zone]", "[zone]\nnode = 'elsewhere'"), 10).contains("only elsewhere makes the zone")
+        refused(&file.replace("[zone]", "[zone]\nnode = 'elsewhere'"), 10).contains("only elsewhere creates the zone")
     );
     let daemon = started(&b, &file);
     b.expect(0, &["source", "set", "src", "--priority", "7"]);
@@ -307,7 +307,7 @@ fn a_daemon_makes_its_zone_once_and_applies_only_edits() {
     assert!(export(&b).contains("priority = 7"));
     drop(daemon);
     fs::rename(b.path("zone"), b.path("away")).unwrap();
-    assert!(refused(&file, 4).contains("has made no backup"));
+    assert!(refused(&file, 4).contains("that zone has no checkpoints"));
     fs::rename(b.path("away"), b.path("zone")).unwrap();
 
     let daemon = started(&b, "a mistake must not stop the backups");
@@ -332,7 +332,7 @@ fn restart(b: &Bench, file: &str) -> String {
     b.write("zone.toml", file);
     let to = fs::File::create(&log).unwrap();
     let _daemon = Running(up.stdout(to.try_clone().unwrap()).stderr(to).spawn().unwrap());
-    let ends = |said: &String| said.contains("the file is applied") || said.contains("is not applied");
+    let ends = |said: &String| said.contains("applied the file") || said.contains("was not applied");
     until("the file is read", || fs::read_to_string(&log).ok().filter(ends))
 }
 

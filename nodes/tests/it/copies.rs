@@ -146,14 +146,14 @@ fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
     for sector in data_sectors(&b.path("target")) {
         fs::write(sector, b"").unwrap();
     }
-    b.says(5, &["check"], "stores the files again");
+    b.says(5, &["check"], "backs up again the files");
     // The source has it still: it is read again, and that is said.
-    let said = b.says_all(0, &["backup"], &["no whole copy is left", "stored again"]);
-    assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
-    b.says(5, &["check"], "the newest backup is not affected");
+    let said = b.says_all(0, &["backup"], &["no intact copy left", "stored again"]);
+    assert!(said.contains("0 new, 0 changed, 0 deleted"), "the files themselves are as they were: {said}");
+    b.says(5, &["check"], "the newest checkpoint is not affected");
     b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
-    assert!(!b.expect(0, &["backup"]).contains("no whole copy"));
+    assert!(!b.expect(0, &["backup"]).contains("no intact copy"));
     b.expect(5, &["restore", "1", "--to", "then"]);
 }
 
@@ -188,7 +188,7 @@ fn a_target_that_takes_nothing_gives_way_to_another() {
         fs::write(&incoming, b"").unwrap();
         b.write(&format!("src/{n}"), noise(n as u64 + 7, 600_000));
         let said = b.expect(3, &["backup"]);
-        assert!(said.contains("still to be made") || said.contains("incoming"), "{said}");
+        assert!(said.contains("still to be created") || said.contains("incoming"), "{said}");
         let o = b.run(&["cat", "latest", b.path(&format!("src/{n}")).to_str().unwrap()]);
         assert!(o.status.success() && o.stdout == noise(n as u64 + 7, 600_000));
         fs::remove_file(&incoming).unwrap();

@@ -246,7 +246,7 @@ fn a_file_that_is_only_called_like_a_log_is_stored() {
     claims.resize(8192, 7);
     b.write("src/odd", &claims);
     b.write("src/odd-wal", "no log");
-    b.says_all(3, &["backup", "src"], &["odd", "its copy may not open"]);
+    b.says_all(3, &["backup", "src"], &["odd", "its backup may be unusable"]);
     b.expect(3, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), names(&b.path("src")));
     assert_eq!(fs::read(b.restored("out").join("odd")).unwrap(), claims);
@@ -268,7 +268,7 @@ fn a_database_without_space_for_a_copy_is_stored_with_its_log_and_named() {
     killed(&b.path("work"), &b.path("src"), "wal");
     // A folder for copies that is none.
     b.write("zone/databases", "");
-    b.says(3, &["backup", "src"], "app.db: this database is in use, and its copy may not open");
+    b.says(3, &["backup", "src"], "app.db: this database is in use, so its backup may be unusable");
     b.expect(3, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
@@ -324,8 +324,8 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
         let log = if mode == "wal" { "app.db-wal" } else { "app.db-journal" };
         let args = ["restore", "latest", &b.path("src").display().to_string(), "--in-place"];
         let told = b.expect(0, &[&args[..], &["-n"]].concat());
-        let goes = format!("{log}: goes, not in the backup: will be kept in ");
-        assert!(told.contains(&goes) && told.contains("app.db: replaces, newer here: will be kept in "), "{told}");
+        let goes = format!("{log}: goes; the local version is not in the checkpoint, and will be saved as ");
+        assert!(told.contains(&goes) && told.contains("app.db: replaces a newer local file, which will be saved as "), "{told}");
         let said = b.expect(0, &args);
         assert!(said.contains(log), "{mode}: the log is not named: {said}");
         assert_eq!(names(&b.path("src")).iter().filter(|n| n.starts_with("app.db")).count(), 1, "{mode}");

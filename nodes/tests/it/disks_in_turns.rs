@@ -108,9 +108,9 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
 
         let status = b.expect(0, &["status"]);
         let line = |disk: &str| {
-            status.lines().find(|l| l.starts_with(&format!("target {disk} alone restores"))).expect(&status)
+            status.lines().find(|l| l.contains(&format!("checkpoint on target {disk}: "))).expect(&status)
         };
-        assert!(line(away).ends_with("it is away") && !line(here).contains("away"), "{status}");
+        assert!(line(away).ends_with("the target is offline") && !line(here).contains("offline"), "{status}");
         let issues = b.status()["troubles"].to_string();
         assert!(!issues.contains("target-") && !issues.contains("copies-missing"), "{status}");
     }
@@ -137,7 +137,7 @@ fn a_prune_merges_the_small_sectors_of_one_disk_and_leaves_the_other_whole() {
     assert!(b.data_sectors().len() < before - 15, "{before} sectors became {}", b.data_sectors().len());
     restores_alone(&b, "b", &[], "fire-b");
     swap(&b, "b", "a");
-    b.says(0, &["status"], "target a alone restores backup 2 ");
+    b.says(0, &["status"], "checkpoint on target a: 2 of");
     day(20);
     restores_alone(&b, "a", &[], "fire-a");
     assert!(!b.rescue("a", "rescued") || tree(&b.restored("rescued")) == tree(&b.path("src")));
@@ -226,9 +226,9 @@ fn a_disk_without_space_for_all_takes_the_changes_and_says_so() {
     b.expect(0, &["target", "set", "first", "--swap-every", "7d"]);
     unplug(&b, "target");
     write(&b, "src/letter", b"new");
-    b.says_all(3, &["backup"], &["no room here", "lies only on target first"]);
+    b.says_all(3, &["backup"], &["not enough space here", "stored only on target first"]);
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "new");
-    b.says(0, &["status"], "target small restores nothing without other targets");
+    b.says(0, &["status"], "nothing can be restored from target small without other targets");
 }
 
 #[ignore = "slow"]
@@ -287,7 +287,8 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     fs::write(largest_sector(&b.path("lost")), b"").unwrap();
     files_below(&b.path("zone/catalogs")).iter().for_each(|part| fs::remove_file(part).unwrap());
     write(&b, "src/letter", b"newest");
-    b.says_all(5, &["backup"], &["videos cannot be read", "zoneward backup --full"]);
+    let unreadable = format!("cannot read the last checkpoint of {}", b.arg("src/videos"));
+    b.says_all(5, &["backup"], &[&unreadable, "zoneward backup --full"]);
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "newest");
     b.expect(0, &["backup", "--full", "src/videos"]);
     b.restores("back", &[]);
@@ -345,7 +346,7 @@ fn a_share_that_hangs_stops_no_restore_from_the_disk() {
         assert_eq!(fs::read(b.restored(to).with_file_name("share/docs/plan")).unwrap(), b"shared");
     }
     let said = text(&in_place);
-    assert!(in_place.status.code() == Some(3) && said.contains("share/docs does not answer"), "{said}");
+    assert!(in_place.status.code() == Some(3) && said.contains("share/docs does not respond"), "{said}");
     assert_eq!(fs::read(b.path("src/letter")).unwrap(), b"local");
 }
 
@@ -369,7 +370,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     assert!(matches!(needs[..], ["disk a / b" | "disk b / a", "disk a", "disks a + b" | "disks b + a"]), "{listed}");
 
     let said = b.run(&["target", "add", "a", "--name", "c"]);
-    assert!(text(&said).contains("needs a folder of another name"), "{}", text(&said));
+    assert!(text(&said).contains("use a different folder name"), "{}", text(&said));
 
     // A prune takes no backup from the absent disk.
     plug_in(&b, "a");
@@ -379,7 +380,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     unplug(&b, "a");
     b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-    b.says(0, &["status"], "target a alone restores backup 4 ");
+    b.says(0, &["status"], "checkpoint on target a: 4 of");
 }
 
 #[test]
@@ -412,7 +413,7 @@ fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
     fs::remove_dir_all(b.path("zone")).unwrap();
     b.expect(0, &["recover", "--target", "a", "--state-only"]);
     b.expect(0, &["recover", "--finish"]);
-    b.says(0, &["status"], "target a alone restores backup 1");
+    b.says(0, &["status"], "checkpoint on target a: 1 of");
     (0..3).for_each(|_| drop(b.expect(3, &["backup"])));
     swap(&b, "a", "b");
     let head = fs::read(pointer(&b.path("b"))).unwrap();
@@ -473,7 +474,7 @@ fn keys_are_rotated_while_a_disk_is_away_and_each_disk_recovers_alone() {
     let refused = b.run(&["key", "rotate"]);
     assert!(!refused.status.success() && text(&refused).contains("target set b --swap-every"), "{}", text(&refused));
     ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
-    let waits = "target b gets the owner's new keys";
+    let waits = "target b will get the owner's new keys";
     b.says_all(0, &["key", "rotate"], &[waits, "Do not destroy the older kit"]);
     let new = b.words();
     b.expect(0, &["backup"]);

@@ -54,7 +54,7 @@ fn a_changed_byte_is_named_and_never_restored() {
     b.init_and_back_up();
     b.damage_largest_sector();
     b.expect(0, &["check"]);
-    b.says_all(5, &["check", "--read-data"], &["DAMAGED", "holds", "a/b/large"]);
+    b.says_all(5, &["check", "--read-data"], &["DAMAGED", "contains", "a/b/large"]);
     let status = b.status();
     assert_eq!(
         (&status["reliability"]["number"], &status["availability"]["number"]),
@@ -76,7 +76,7 @@ fn a_changed_byte_is_named_and_never_restored() {
     let status = b.status();
     assert!(status["reliability"]["reason"].as_str().unwrap().contains("the same disk"), "{status}");
     let also = status["reliability"]["also"].as_array().unwrap();
-    assert!(also.iter().any(|f| f["reason"].as_str().unwrap().contains("older backups")), "{status}");
+    assert!(also.iter().any(|f| f["reason"].as_str().unwrap().contains("older checkpoints")), "{status}");
     b.expect(0, &["restore", "latest", "--to", "whole"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("whole")));
 }
@@ -130,7 +130,7 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     assert!(String::from_utf8_lossy(&cut.stderr).contains("error[ZW-1900] interrupted"));
     // It tidied up behind itself: nothing waits half written on the target.
     assert_eq!(waiting(), 0);
-    b.says(0, &["backup", "src"], "finished what was cut");
+    b.says(0, &["backup", "src"], "resumed and finished");
     let begun = || b.restored("out").join("0").exists();
     ended_with(130, &interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::TERM, begun));
     b.expect(0, &["restore", "latest", "--to", "out"]);
@@ -142,7 +142,7 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     let moved = || fs::read_dir(b.path("out")).unwrap().count() > 1;
     let cut = interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::INT, moved);
     let said = String::from_utf8_lossy(&cut.stderr);
-    assert!(cut.status.code() == Some(130) && said.contains(" may be in no backup: it is kept as "), "{said}");
+    assert!(cut.status.code() == Some(130) && said.contains(" may not be in any checkpoint: it was saved as "), "{said}");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     b.expect(0, &["check", "--read-data"]);
@@ -166,12 +166,12 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
     assert_eq!(number("reliability"), 3, "the recovery kit would be lost with this device");
     fs::rename(b.path("zone/recovery-kit.html"), b.path("printed.html")).unwrap();
     assert_eq!(number("reliability"), 1, "a copy lies at another place");
-    let english = b.says(0, &["--lang", "en", "status"], "reliability 1 of 7  safe: even the loss of the whole site");
+    let english = b.says(0, &["--lang", "en", "status"], "safety rating 1 of 7 (1 is best)  safe: even if the whole site");
     assert!(english.contains("zoneward node invite"), "{english}");
     let chinese =
         b.command(&["status"]).env_remove("LC_ALL").env_remove("LC_MESSAGES").env("LANG", "zh_CN.UTF-8").output();
     let chinese = String::from_utf8(chinese.unwrap().stdout).unwrap();
-    assert!(chinese.contains("可靠性 1/7  安全：即使整个场所损毁"), "{chinese}");
+    assert!(chinese.contains("安全评级 1/7（1 为最佳）  安全：即使整个场所损毁"), "{chinese}");
     assert!(chinese.contains("zoneward node invite"), "{chinese}");
     b.expect(2, &["--lang", "fr", "status"]);
 
@@ -307,7 +307,7 @@ fn hard_links_are_restored_as_hard_links() {
         }
     }
     let before = mine("taken");
-    b.says(0, &["restore", "latest", "--to", "taken", "--overwrite", "never"], "left as they are: 3 entries");
+    b.says(0, &["restore", "latest", "--to", "taken", "--overwrite", "never"], "left unchanged: 3 entries");
     assert_eq!(mine("taken"), before);
     same(&b.restored("taken"), &["b", "c"]);
     b.expect(0, &["restore", "latest", "--to", "freed"]);

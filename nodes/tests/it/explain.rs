@@ -16,7 +16,7 @@ fn an_error_is_explained_however_its_number_is_written_and_without_a_home() {
         assert!(done.status.success() && said.starts_with("ZW-1403  a source cannot be read\n"), "{said}");
         assert!(said.contains("exit code     1\n") && said.contains("zoneward source remove PATH"), "{said}");
     }
-    b.says_all(0, &["--lang", "zh", "explain", "1655"], &["该备份无法完整恢复", "退出码        5, 7, 1\n"]);
+    b.says_all(0, &["--lang", "zh", "explain", "1655"], &["该检查点无法完整恢复", "退出码        5, 7, 1\n"]);
     let error = &b.json(&["--lang", "zh", "explain", "1312"])["errors"][0];
     assert_eq!([&error["code"], &error["exits"]], [&json!("ZW-1312"), &json!([7])]);
     assert_eq!([&error["meaning"], &error["cause"]], [&json!("a target is full"), &json!(null)]);
@@ -29,7 +29,7 @@ fn all_errors_are_listed_and_an_unknown_number_is_refused() {
     assert!(table::ALL.iter().all(|row| list.contains(&format!("\n  ZW-{}  ", row.kind.number))), "{list}");
     assert_eq!(b.json(&["explain"])["errors"].as_array().unwrap().len(), table::ALL.len());
     for typed in ["9999", "ZW-", "", "restore", "ZW-66939"] {
-        b.says(2, &["explain", typed], &format!("error[ZW-1704] {typed:?} is no error number"));
+        b.says(2, &["explain", typed], &format!("error[ZW-1704] {typed:?} is not an error number"));
     }
 }
 

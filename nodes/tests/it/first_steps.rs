@@ -77,7 +77,7 @@ fn a_second_daemon_is_told_who_serves_the_zone() {
     let api = ready["api"].as_str().unwrap();
     let said = b.expect(11, &["up", "--listen", "127.0.0.1:0", "--api", api]);
     let pid = up.0.id().to_string();
-    for part in ["ZW-1003", "served already", &pid, "zoneward status"] {
+    for part in ["ZW-1003", "a daemon is already running", &pid, "zoneward status"] {
         assert!(said.contains(part), "{part}: {said}");
     }
 }

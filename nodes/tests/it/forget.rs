@@ -152,7 +152,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
     assert_restores(&b, &was, &[1, 3, 5]);
     fs::rename(&away, b.path("src")).unwrap();
     // The next backup builds on it, and finds nothing new.
-    b.says_all(0, &["backup", "src"], &["0 new", "0 gone; 0 B of new content"]);
+    b.says_all(0, &["backup", "src"], &["0 new", "0 deleted; 0 B of new content"]);
 }
 
 #[ignore = "slow"]
@@ -175,7 +175,7 @@ fn the_owner_is_asked_where_much_would_go_and_the_newest_stays() {
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
     b.expect(0, &["forget", "1", "2", "--apply", "--owner"]);
     assert_eq!(listed(&b, &[]), [3]);
-    b.says(4, &["forget", "1", "--apply"], "backup 1 is forgotten already");
+    b.says(4, &["forget", "1", "--apply"], "checkpoint 1 is already forgotten");
     b.expect(0, &["undelete", "1", "2"]);
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
 }

@@ -33,9 +33,9 @@ fn a_passphrase_comes_through_a_pipe_or_a_socket_and_two_options_share_none() {
 
     let both = ["--passphrase-file", "-", "key", "passphrase", "--new-passphrase-file", "/dev/stdin"];
     let (code, said) = piped(&b, &format!("{PASSPHRASE}\nanother long passphrase\n"), &both);
-    assert!(code == Some(2) && said.contains("name the same pipe"), "{said}");
+    assert!(code == Some(2) && said.contains("refer to the same pipe"), "{said}");
     let (code, said) = piped(&b, "secret", &["source", "add", "postgres://main", "--password-file", "-"]);
-    assert!(code == Some(2) && said.contains("cannot come from a pipe"), "{said}");
+    assert!(code == Some(2) && said.contains("cannot be read from a pipe"), "{said}");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn an_endless_file_and_too_many_tags_are_refused_before_any_backup() {
     }
     let tags = Vec::from_iter((1..=33).map(|n| format!("--tag={n}")));
     let line = Vec::from_iter(["backup", "src"].into_iter().chain(tags.iter().map(String::as_str)));
-    b.says(2, &line, "may have 32 tags");
+    b.says(2, &line, "at most 32 tags");
     assert_eq!(b.status()["checkpoints"], 0);
 
     let (code, said) = piped(&b, "*.tmp\n", &[&line[..34], &["--exclude-from", "-"]].concat());

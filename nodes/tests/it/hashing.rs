@@ -99,7 +99,7 @@ fn forgetting_keys_reads_each_copy_and_waits_for_a_disk_that_is_away() {
     assert!(copies(&b).iter().all(|c| !c.is_keyless()));
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
     assert!(text(&b.run(&["status"])).contains("source forget-keys has read their copies"));
-    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
+    b.says(0, &["source", "forget-keys", "src"], "deleted the source's keys");
     assert!(copies(&b).iter().all(Copy::is_keyless));
     // The ids alone verify the copies, and a lost one is relayed.
     fs::remove_dir_all(b.path("zone/pieces")).unwrap();
@@ -116,7 +116,7 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
     let b = turned_write_only();
     let victim = second(&b);
     flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
-    b.says_all(0, &["source", "forget-keys", "src"], &["on target target-2 is bad", "until their copies are made"]);
+    b.says_all(0, &["source", "forget-keys", "src"], &["on target target-2 is damaged", "until their copies are stored"]);
     let marked = state(&b).copies[&victim.id].clone();
     assert_eq!((marked.state, marked.stored_id), (CopyState::Damaged, None));
     b.expect(0, &["backup"]);
@@ -135,7 +135,7 @@ fn a_copy_that_was_lost_when_the_keys_went_does_not_count_again() {
     b.expect(0, &["target", "add", "three", "--name", "three"]);
     b.expect(0, &["target", "pause", "target-2"]);
     b.run(&["backup"]);
-    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
+    b.says(0, &["source", "forget-keys", "src"], "deleted the source's keys");
     fs::rename(b.path("aside"), &file).unwrap();
     b.expect(0, &["target", "resume", "target-2"]);
     b.expect(0, &["check", "--read-data", "--with-owner-key"]);
@@ -156,7 +156,7 @@ fn a_recovery_before_all_copies_were_read_gives_their_keys_back() {
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
     assert!(!copies(&b).iter().any(Copy::is_unverifiable));
     b.expect(0, &["backup"]);
-    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
+    b.says(0, &["source", "forget-keys", "src"], "deleted the source's keys");
     b.expect(0, &["check", "--read-data"]);
 }
 

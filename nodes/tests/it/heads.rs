@@ -211,7 +211,7 @@ fn a_target_that_a_recovery_could_not_reach_is_unknown_until_it_is_back() {
     unplug(&b, "b");
     lose_state_and_recover(&b);
     assert_eq!([claim(&b, "a"), claim(&b, "b")], [Some(1), None]);
-    b.says(0, &["status"], "what target b restores alone is not known");
+    b.says(0, &["status"], "checkpoint on target b is unknown");
     for round in 2..5 {
         back_up(&b, round, 3);
     }

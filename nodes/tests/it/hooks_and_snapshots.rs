@@ -65,7 +65,7 @@ fn a_command_that_fails_stops_its_source_and_no_other() {
         (code, said["refused"][0]["code"].as_str(), said["complete"].as_bool()),
         (8, Some("ZW-1410"), Some(false))
     );
-    assert!(said["refused"][0]["what"].as_str().unwrap().contains("it ended with exit code 5: locked"), "{said}");
+    assert!(said["refused"][0]["what"].as_str().unwrap().contains("it exited with code 5: locked"), "{said}");
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter failed\n");
     assert_eq!(cat(&b, &b.path("src/file")), b"one");
     assert_eq!(b.run(&["cat", "latest", &b.arg("db/data")]).status.code(), Some(1));
@@ -217,7 +217,7 @@ fn a_btrfs_source_is_read_from_a_snapshot_that_is_removed() {
     assert!(!b.expect(0, &["ls", "latest"]).contains("zoneward-snapshot"));
     // If a snapshot would miss files, auto reads the live tree and says so, and an explicit kind refuses.
     sh(&format!("btrfs subvolume create {0}/nested; echo in > {0}/nested/file", data.display()));
-    b.says_all(0, &["backup"], &["no snapshot could be made, so the live tree was read", "nested"]);
+    b.says_all(0, &["backup"], &["could not create a snapshot, so the live files were read", "nested"]);
     assert_eq!(cat(&b, &data.join("nested/file")), b"in\n");
     b.expect(0, &["source", "set", data.to_str().unwrap(), "--snapshot", "btrfs"]);
     assert_eq!(backup(&b).0, 3);

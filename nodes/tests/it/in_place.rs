@@ -35,7 +35,7 @@ fn a_restore_puts_a_file_aside_only_if_its_content_is_not_stored() {
     b.expect(0, &["restore", "1", note_text, "--in-place"]);
     assert_eq!((fs::read(&note).unwrap(), kept_folders(&src).len()), (b"first".to_vec(), 0));
     fs::write(&note, "work of today").unwrap();
-    b.says(0, &["restore", "latest", note_text, "--in-place", "-n"], "replaces, newer here: will be kept in");
+    b.says(0, &["restore", "latest", note_text, "--in-place", "-n"], "replaces a newer local file, which will be saved as");
     assert_eq!(fs::read(&note).unwrap(), b"work of today");
     let summary = lines(&b, &["restore", "latest", note_text, "--in-place"]).pop().unwrap();
     let to = PathBuf::from(summary["put_aside"][0]["kept"].as_str().unwrap());
@@ -318,9 +318,9 @@ fn a_folder_that_holds_the_home_is_not_put_aside_for_a_link() {
         (o.status.code(), text(&o))
     };
     let (code, said) = run(&["-n"]);
-    assert!(code == Some(0) && said.contains("src/bk: cannot: it is not moved"), "{said}");
+    assert!(code == Some(0) && said.contains("src/bk: cannot: it was not moved"), "{said}");
     let (code, said) = run(&[]);
-    assert!(code == Some(3) && said.contains("src/bk: it is not moved"), "{said}");
+    assert!(code == Some(3) && said.contains("src/bk: it was not moved"), "{said}");
     assert!(bk.join("zone/zone.redb").exists() && kept_folders(&b.path("src")).is_empty());
 }
 
@@ -336,7 +336,7 @@ fn one_file_comes_back_though_the_catalog_of_another_source_cannot_be_read() {
     b.expect(0, &["backup", "src"]);
     // Names can be looked at as long as they are kept here.
     let args = ["restore", "latest", secret.to_str().unwrap(), "--to", "out"];
-    b.says_all(0, &[&args[..], &["-n"]].concat(), &["closed/secret: cannot: ", "1 entry of 4.88 KiB"]);
+    b.says_all(0, &[&args[..], &["-n"]].concat(), &["closed/secret: cannot: ", "1 entry, 4.88 KiB in total"]);
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
     fs::create_dir(b.path("zone/catalogs")).unwrap();
     fs::remove_file(&file).unwrap();
@@ -441,9 +441,9 @@ fn nothing_is_restored_into_a_folder_that_has_become_a_target() {
     }
 
     for dry_run in [&["-n"][..], &[]] {
-        b.says(4, &[&["restore", "1", &b.arg("disk"), "--in-place"], dry_run].concat(), "whoever holds the target");
+        b.says(4, &[&["restore", "1", &b.arg("disk"), "--in-place"], dry_run].concat(), "anyone with access to");
         let said = text(&b.run(&[&["restore", "1", &b.arg("src"), "--in-place"], dry_run].concat()));
-        assert!(said.contains("whoever holds the target"), "{said}");
+        assert!(said.contains("anyone with access to"), "{said}");
     }
     assert!(!b.run(&["restore", "1", &b.arg("src"), "--in-place"]).status.success());
     assert!(b.path("src/letter").exists());

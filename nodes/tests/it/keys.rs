@@ -171,9 +171,9 @@ fn the_24_words_make_new_keys_with_a_new_passphrase_or_with_none() {
     let b = Bench::with_zone();
     let with_words = |args: &[&str]| exits(0, b.command(args).env("ZONEWARD_PASSPHRASE", b.words()));
     assert!(with_words(&["key", "show-recovery"]).contains("zoneward key passphrase sets a passphrase"));
-    b.says(1, &["node", "confirm"], "give the 24 words");
+    b.says(1, &["node", "confirm"], "enter the 24 recovery words");
     b.write("new", PASSPHRASE);
-    assert!(!with_words(&["key", "rotate", "--new-passphrase-file", "new"]).contains("words alone"));
+    assert!(!with_words(&["key", "rotate", "--new-passphrase-file", "new"]).contains("unlocked only with the 24"));
     b.expect(0, &["node", "confirm"]);
 }
 

@@ -23,7 +23,7 @@ fn assert_chinese(said: &str) {
     const ENGLISH: &str = "the a an is are was were be been has have no not cannot of with without and or it its this that in \
                            on to for from at by if ago left error warning because next file files entry entries sources done";
     // The three words that two devices compare are drawn from an English list.
-    let sentences: Vec<_> = said.lines().filter_map(|line| line.split("设备显示：").next()).collect();
+    let sentences: Vec<_> = said.lines().filter_map(|line| line.split("显示：").next()).collect();
     let words = sentences
         .iter()
         .flat_map(|line| line.split(|c: char| !c.is_ascii_graphic()))
@@ -62,7 +62,7 @@ fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     chinese(&b, 0, "init --target target --name home");
     chinese(&b, 0, "status");
     chinese(&b, 0, "backup src --dry-run --exclude *.tmp");
-    assert!(chinese(&b, 0, "backup src").contains("备份 1"));
+    assert!(chinese(&b, 0, "backup src").contains("检查点 1"));
     chinese(&b, 0, "backup --synthetic");
     chinese(&b, 0, "backup --stop");
     chinese(&b, 0, "status");

@@ -37,7 +37,7 @@ fn patterns_are_added_taken_back_and_shown() {
     let b = Bench::with_zone();
     b.expect(0, &["source", "add", "src", "--exclude", "a", "--exclude", "b", "--exclude-caches", "--one-file-system"]);
     let told = b.expect(0, &["source", "ls"]);
-    for part in ["leaves out: a", "leaves out: b", "--exclude-caches", "--one-file-system"] {
+    for part in ["excludes: a", "excludes: b", "--exclude-caches", "--one-file-system"] {
         assert!(told.contains(part), "{told}");
     }
     b.expect(0, &["source", "set", "src", "--also-exclude", "c", "--no-exclude", "a"]);
@@ -46,7 +46,7 @@ fn patterns_are_added_taken_back_and_shown() {
     let source = b.json(&["source", "ls"])["sources"][0].clone();
     assert_eq!((&source["exclude_caches"], &source["one_file_system"]), (&false.into(), &false.into()));
     assert_eq!(excludes(&b, 0), ["b", "c"], "what is not named stays");
-    b.says(0, &["source", "set", "src", "--exclude", "c"], "no longer left out: b");
+    b.says(0, &["source", "set", "src", "--exclude", "c"], "no longer excluded: b");
     b.expect(0, &["source", "set", "src", "--exclude", ""]);
     assert_eq!(excludes(&b, 0), [""; 0]);
 }
@@ -61,7 +61,7 @@ fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
     let args = ["backup", "-n", "src", "--exclude", "cache", "--exclude", "*.tmp", "--exclude", "*.old"];
     let told = b.expect(0, &args);
     for part in
-        ["cache leaves out 3 entries, 4.88 KiB", "*.tmp leaves out 1 entry, 3 B: a.tmp", "*.old matches nothing"]
+        ["cache excludes 3 entries, 4.88 KiB", "*.tmp excludes 1 entry, 3 B: a.tmp", "*.old matches nothing"]
     {
         assert!(told.contains(part), "{part}: {told}");
     }
@@ -138,7 +138,7 @@ fn a_pattern_that_fits_nothing_says_how_it_would() {
     let path = |name: &str| b.path(name).to_str().unwrap().to_owned();
     // From where the person is, it leads there through a link.
     let told = b.expect(0, &["backup", "lnk/proj", "--exclude", "lnk/proj/secret"]);
-    assert!(told.contains(&format!("is kept as {}", path("src/proj/secret"))), "{told}");
+    assert!(told.contains(&format!("is saved as {}", path("src/proj/secret"))), "{told}");
     assert!(!b.expect(0, &["ls"]).contains("secret"));
     b.expect(0, &["source", "set", "src/proj", "--no-exclude", "lnk/proj/secret"]);
     assert_eq!(excludes(&b, 0), [""; 0]);
@@ -147,12 +147,12 @@ fn a_pattern_that_fits_nothing_says_how_it_would() {
     assert!(told.contains(&format!("would match only if written as {}", path("src/proj/secret"))), "{told}");
     let told = set(&path("src/proj/f/"));
     assert!(told.contains(&format!("would match only if written as {}", path("src/proj/f"))), "{told}");
-    assert!(set("*.later").contains("nothing matches these patterns now: *.later"));
+    assert!(set("*.later").contains("these patterns currently match nothing: *.later"));
     assert_eq!(excludes(&b, 0), ["*.later"], "the file may come");
     // Once is enough, and one that fits needs no word.
     for pattern in ["*.later", "secret"] {
         let told = set(pattern);
-        assert!(!told.contains("fits") && !told.contains("would have"), "{told}");
+        assert!(!told.contains("match nothing") && !told.contains("would match"), "{told}");
     }
 }
 
@@ -164,7 +164,7 @@ fn a_pattern_that_leaves_out_everything_is_named_and_changes_nothing() {
     }
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
     let told = b.says_all(4, &["backup", "src", "--exclude", "*.txt"], &["ZW-1416", "*.txt"]);
-    assert!(!told.contains("--allow-empty") && !told.contains("no longer left out"), "{told}");
+    assert!(!told.contains("--allow-empty") && !told.contains("no longer excluded"), "{told}");
     assert_eq!(excludes(&b, 0), ["*.tmp"]);
     // Set before, it is named too, with what takes it away.
     b.expect(0, &["source", "set", "src", "--exclude", "*.txt"]);
@@ -184,8 +184,8 @@ fn a_dropped_pattern_is_reported_by_a_backup_and_not_by_a_dry_run() {
     let b = Bench::with_zone();
     b.write("src/f", "f");
     b.expect(0, &["backup", "src", "--exclude", "a", "--exclude", "b"]);
-    assert!(!b.expect(0, &["backup", "-n", "src", "--exclude", "a"]).contains("no longer left out"));
-    b.says(0, &["backup", "src", "--exclude", "a"], "no longer left out: b");
+    assert!(!b.expect(0, &["backup", "-n", "src", "--exclude", "a"]).contains("no longer excluded"));
+    b.says(0, &["backup", "src", "--exclude", "a"], "no longer excluded: b");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn a_source_without_a_stored_file_is_not_called_safe() {
     let is_reported = || b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "source-empty");
     b.expect(0, &["backup", "src", "--exclude", "*.jpg"]);
     assert!(is_reported());
-    b.says(0, &["status"], "has no file, because its settings exclude everything");
+    b.says(0, &["status"], "contains no files, because its settings exclude everything");
     b.expect(0, &["backup", "src", "--exclude", ""]);
     assert!(!is_reported());
 }

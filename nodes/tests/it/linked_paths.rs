@@ -33,7 +33,7 @@ fn every_way_to_a_source_finds_what_is_stored() {
         let restored = b.restored(&out).join("current");
         assert!(restored.join("docs/t").exists() && !restored.join("f").exists(), "{top}");
     }
-    b.says(1, &["ls", "latest", "src/17/other"], "holds no");
+    b.says(1, &["ls", "latest", "src/17/other"], "does not contain");
 }
 
 #[test]

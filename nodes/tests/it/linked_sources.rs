@@ -61,7 +61,7 @@ fn restore_and_rollback_write_behind_a_sources_link_and_keep_the_link() {
     assert!(is_back());
     b.write("src/17/f", "of today");
     let told = b.expect(0, &["rollback", "latest"]);
-    assert!(told.contains("it is a link") && told.contains(arg(&b.path("src/17"))), "{told}");
+    assert!(told.contains("it is a symlink") && told.contains(arg(&b.path("src/17"))), "{told}");
     b.expect(0, &["rollback", "latest", "--apply"]);
     assert!(is_back());
     b.expect(0, &["restore", "latest", "--to", "out"]);
@@ -102,10 +102,10 @@ fn a_link_that_other_users_can_change_is_not_followed() {
     b.expect(0, &["backup", "open/day"]);
     set_mode(&open, 0o777);
     lead(&open.join("day"), "../src/18");
-    b.says_all(1, &["backup"], &["ZW-1403", "others may change the link"]);
+    b.says_all(1, &["backup"], &["ZW-1403", "other users can change the symlink"]);
     // Typed now, the folder itself becomes the source.
     lead(&open.join("other"), "../src/18");
-    b.says(0, &["backup", "open/other"], "others may change the link");
+    b.says(0, &["backup", "open/other"], "other users can change the symlink");
     assert!(b.expect(0, &["source", "ls"]).contains(arg(&b.path("src/18"))));
 }
 

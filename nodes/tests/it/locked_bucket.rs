@@ -56,7 +56,7 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     let o = b.run(&["check"]);
     let (code, said) = (o.status.code().unwrap(), text(&o));
     assert!(code != 0 && code != 5, "hidden is not damaged: {code} {said}");
-    assert!(said.contains("hidden by delete markers and were brought back"), "{said}");
+    assert!(said.contains("hidden by delete markers and have been restored"), "{said}");
     b.expect(0, &["check", "--read-data"]);
     // Also from nothing but the bucket, with everything hidden again.
     server.hide_all(BUCKET);
@@ -65,7 +65,7 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     // The next backup finds it too, and what it writes is locked.
     b.write("src/new", "new");
     let said = text(&b.run(&["backup"]));
-    assert!(said.contains("somebody else uses its credentials"), "{said}");
+    assert!(said.contains("someone else is using its credentials"), "{said}");
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
 }
@@ -84,7 +84,7 @@ fn a_locked_bucket_gives_deleted_backups_back() {
 
     server.bucket("locked-not", false, false);
     let plain = ["recover", "--kept", "--target", &server.url("locked-not"), "--credentials-file", "key"];
-    b.says(1, &plain, "only a target server or a bucket with versions");
+    b.says(1, &plain, "only a target server or a bucket with versioning");
 }
 
 #[test]

@@ -69,5 +69,5 @@ fn a_secret_may_have_spaces_and_pruned_data_waits_for_the_end_of_its_lock() {
 
     write_credentials(&b.path("key"), &json!({"access_key_id": "a nn", "secret_access_key": SECRET}));
     let refused = b.run(&["target", "credentials", "first", "--credentials-file", "key"]);
-    assert!(crate::support::text(&refused).contains("access_key_id has a space"));
+    assert!(crate::support::text(&refused).contains("access_key_id contains a space"));
 }

@@ -371,7 +371,7 @@ fn damaged_bytes_are_never_shown() {
         let errors = m.errors();
         for i in bad {
             let name = format!("{}: ", shown.join(i.to_string()).strip_prefix(m.at.join("latest")).unwrap().display());
-            assert!(errors.contains(&name) && errors.contains("does not authenticate"), "{name} in {errors}");
+            assert!(errors.contains(&name) && errors.contains("failed authentication"), "{name} in {errors}");
         }
     }
 }
@@ -388,7 +388,7 @@ fn another_copy_is_read_when_a_target_is_away() {
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
     fs::create_dir(b.path("zone/catalogs")).unwrap();
     let m = mount(&b, "mnt", &[]);
-    assert!(m.errors().contains("target first cannot be reached"), "{}", m.errors());
+    assert!(m.errors().contains("target first is unreachable"), "{}", m.errors());
     same(&b.path("src"), &m.latest(&b.path("src")), &mut BTreeMap::new());
     drop(m);
     let m = mount(&b, "mnt2", &[]);
@@ -423,7 +423,7 @@ fn a_mount_ends_on_an_interrupt_or_umount() {
     let open = File::open(m.latest(&b.path("src/a"))).unwrap();
     m.signal();
     assert_eq!((m.code(), m.is_mounted()), (Some(0), false));
-    assert!(m.errors().contains("programs were still in the mount"), "{}", m.errors());
+    assert!(m.errors().contains("programs were still using the mount"), "{}", m.errors());
     drop(open);
 }
 

@@ -166,7 +166,7 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
             assert_eq!(files(&w.b.restored("rescued")), want, "seed {seed}: rescue.py");
         }
         // Nothing differs from itself, however it is divided among sources.
-        w.b.says(0, &["diff", "latest", "latest"], "0 new, 0 changed, 0 gone");
+        w.b.says(0, &["diff", "latest", "latest"], "0 new, 0 changed, 0 removed");
         (0..5).for_each(|_| w.edit());
         if seed % 2 == 1 {
             // Without patterns nothing stays behind.
@@ -218,7 +218,7 @@ fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
     fs::write(inner.join("t"), "t").unwrap();
     b.expect(0, &["backup"]);
     // There only one of the two can be: nothing is left out unsaid.
-    b.says(3, &["restore", "latest", "--to", "out"], "src/docs: the backup has both a link here");
+    b.says(3, &["restore", "latest", "--to", "out"], "src/docs: at this path the checkpoint has both a link");
     let want = [("docs", "a folder"), ("docs/thesis", "a folder"), ("docs/thesis/t", "t"), ("f", "f")];
     assert_eq!(files(&b.restored("out")), want.map(|(p, text)| (p.into(), text.into())).into());
     // In place there is space for both.
