@@ -95,7 +95,7 @@ impl Asked {
     #[track_caller]
     fn no_drill_is_begun(&self, node: usize) {
         let said = text(&self.zone.run(node, &["check", "--drill"]));
-        assert!(said.contains("nobody has allowed") && self.drill(node)["proven"].is_null(), "{said}");
+        assert!(said.contains("has not been allowed on") && self.drill(node)["proven"].is_null(), "{said}");
     }
 
     /// Both devices are lost, and a new one takes their place.
@@ -169,7 +169,7 @@ fn a_button_of_the_console_consents_to_nothing() {
         let job = format!("GET {}", head.split_once("location: ../..").unwrap().1.lines().next().unwrap());
         until("the refusal", || {
             let (_, page) = http(asked.api(), &job, &["Accept: text/html", &format!("Cookie: {cookie}")], "");
-            page.to_lowercase().contains("nobody has allowed").then_some(())
+            page.to_lowercase().contains("has not been allowed on").then_some(())
         });
     }
     assert!(asked.drill(LAPTOP)["proven"].is_null());
@@ -185,7 +185,7 @@ fn a_schedule_consents_to_nothing() {
     assert!(drill["proven"].is_null(), "{drill}");
     let status = asked.zone.json(NAS, &["status"]);
     let failed = status["troubles"].as_array().unwrap().iter().find(|issue| issue["kind"] == "drill-failed");
-    assert!(failed.unwrap().to_string().contains("nobody has allowed"), "{status}");
+    assert!(failed.unwrap().to_string().contains("has not been allowed on"), "{status}");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn drills_that_another_device_switches_on_consent_to_nothing() {
         let status = asked.zone.json(NAS, &["status"]);
         status["troubles"].as_array().unwrap().iter().find(|issue| issue["kind"] == "drill-not-run").cloned()
     });
-    assert!(issue.to_string().contains("nobody has allowed") && asked.drill(NAS).is_null(), "{issue}");
+    assert!(issue.to_string().contains("has not been allowed on") && asked.drill(NAS).is_null(), "{issue}");
 }
 
 #[test]
@@ -243,13 +243,13 @@ fn the_list_after_a_fire_consents_only_to_what_the_lost_device_signed() {
     let said = text(&asked.zone.run(NEW, &["recover", "--rest", "--yes"]));
     assert!(!said.contains(&format!("load {DATABASE}")), "{said}");
     let status = text(&asked.zone.run(NEW, &["status"]));
-    assert!(status.contains(&format!("{DATABASE} is not back, and no lost device has signed")), "{status}");
+    assert!(status.contains(&format!("{DATABASE} is not yet restored, and was not signed")), "{status}");
     asked.backup_refuses(NEW);
     asked.only_the_allowed_is_read(NEW);
     // The NAS has made its only backup, and the laptop has lost it.
     asked.zone.ok(NEW, &["source", "allow", DATABASE]);
     let said = text(&asked.zone.run(NEW, &["recover", "--rest", DATABASE]));
-    assert!(said.contains("Its backup may come from another device"), "{said}");
+    assert!(said.contains("Its backup may come from another node"), "{said}");
 }
 
 #[test]

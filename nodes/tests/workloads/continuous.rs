@@ -30,7 +30,7 @@ impl<'a> Followed<'a> {
         let add = ["source", "add", &source, "--from", &socket, "--continuous", "--auto-drill=no"];
         let refusal = shell.expect(8, &add);
         if kind.family == "postgres" {
-            let advice = refusal.split_once("type: ").unwrap().1.lines().next().unwrap();
+            let advice = refusal.split_once("In psql, run: ").unwrap().1.lines().next().unwrap();
             it.server.types(&format!("sql postgres \"{advice}\""));
         } else {
             assert!(refusal.contains("log_bin"), "{refusal}");
@@ -112,7 +112,7 @@ impl<'a> Followed<'a> {
     #[track_caller]
     fn backup(&self, words: &str) -> usize {
         let said = self.shell.expect(0, &["backup"]);
-        assert!(said.contains(words) && said.contains("after a gap") != words.is_empty(), "{said}");
+        assert!(said.contains(words) && said.contains("the log has a gap") != words.is_empty(), "{said}");
         self.shell
             .types(&format!("zoneward ls {}/base | grep -o '+[0-9]\\{{13\\}}' | sort -u", self.latest()))
             .lines()
@@ -122,7 +122,7 @@ impl<'a> Followed<'a> {
     #[track_caller]
     fn refuses(&self, time: &str) {
         let done = self.shell.run(&["ls", &self.latest(), "--at", time]);
-        assert!(!done.status.success() && text(&done).contains("cover"), "{}", text(&done));
+        assert!(!done.status.success() && text(&done).contains("has no recovery point"), "{}", text(&done));
     }
 }
 
@@ -203,7 +203,7 @@ fn a_promotion_and_a_lost_log_each_begin_a_history_and_no_slot_stays() {
     db.sql(&"select pg_switch_wal(); checkpoint;".repeat(4));
     db.sql("alter system set max_slot_wal_keep_size = '1GB'");
     db.restart("");
-    assert_eq!(db.backup("has deleted"), 1);
+    assert_eq!(db.backup("deleted part of its log"), 1);
     db.refuses(&promoted);
     db.refuses(&lost);
     assert_eq!([db.sum(Some(&first)), db.sum(Some(&second))], ["3", "15"]);
@@ -214,7 +214,7 @@ fn a_promotion_and_a_lost_log_each_begin_a_history_and_no_slot_stays() {
 
     assert_eq!(db.server.types(SLOTS), "1");
     db.stop();
-    shell.says(0, &["source", "set", &db.source, "--continuous=no"], "may still have the slot");
+    shell.says(0, &["source", "set", &db.source, "--continuous=no"], "may still exist on the server");
     db.restart("");
     let up = daemon(&shell);
     until("the slot's end", || names(&shell.path("zone/database-logs")).is_empty().then_some(()));
@@ -241,7 +241,7 @@ fn a_planned_base_leaves_no_gap_and_a_rewritten_log_is_noticed() {
     let file = db.sql("show master status");
     db.sql(&format!("reset master to {}; update orders set b = ''", &file[4..10]));
     let lost = db.add(8);
-    db.backup("no longer the one");
+    db.backup("no longer matches");
     db.refuses(&lost);
     db.add(16);
     db.backup("");
@@ -304,7 +304,7 @@ fn a_statement_that_fails_costs_its_own_database_until_the_next_base() {
         let words = ["restore", &format!("{}/{name}", db.latest()), "--into", &format!("{}/{name}2", db.source)];
         text(&shell.run(&[&words[..], at].concat()))
     };
-    assert!(into("zoo", &[]).contains("has them whole: zoo; ERROR 1146"));
+    assert!(into("zoo", &[]).contains("with --full: zoo; ERROR 1146"));
     into("zoo", &["--at", &before]);
     into("shop", &[]);
     assert_eq!(db.sql("select sum(n) from shop2.t; select * from zoo2.v"), "15\n1");
@@ -345,7 +345,7 @@ fn a_failed_drill_of_a_log_names_a_time_that_replays() {
     let time = said.split_once("known to replay is ").unwrap().1.split_whitespace().next().unwrap();
     assert_eq!(db.sum(Some(time)), "3");
     assert!(shell.trouble("drill-failed").unwrap().to_string().contains(time));
-    shell.says(0, &["backup"], "is proven by a drill");
+    shell.says(0, &["backup"], "was verified by a drill");
     assert_eq!(shell.trouble("drill-failed"), None);
 }
 
@@ -389,12 +389,12 @@ fn a_base_beside_a_dead_archive_comes_back_and_a_changed_locale_is_named() {
     db.restart("echo max_replication_slots=20 >>live/data/postgresql.conf");
     db.sql("select pg_replication_origin_create('o' || n), pg_replication_origin_advance('o' || n, '0/1') from generate_series(1, 11) n");
     until("the archive's failure", || (db.sql("select failed_count from pg_stat_archiver") != "0").then_some(()));
-    shell.says(0, &["backup", "--full"], "archive_command fails");
+    shell.says(0, &["backup", "--full"], "archive_command is failing");
     db.add(2);
     db.backup("");
     assert_eq!(db.sum(None), "3");
     let shop = format!("{}/shop", db.latest());
-    shell.says(0, &["restore", &shop, "--into", "postgres://main/old"], "the database icu has another version");
+    shell.says(0, &["restore", &shop, "--into", "postgres://main/old"], "the database icu has a different version");
     db.sql("select pg_replication_origin_drop(roname) from pg_replication_origin");
     shell.expect(0, &["backup", "--full"]);
     db.stop();

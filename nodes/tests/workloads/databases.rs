@@ -27,9 +27,9 @@ fn comes_back(kind: Kind, address: &str) {
     let spoiled = live.types(&format!("spoil >/dev/null; {facts}"));
     assert_ne!(spoiled, wanted);
     for stored in [&latest, &format!("{latest}/{shop}")] {
-        sh.says(4, &["restore", stored, "--into", &main], "exists already");
+        sh.says(4, &["restore", stored, "--into", &main], "already exists");
     }
-    sh.says(2, &["restore", &format!("{latest}/9"), "--into", &main], "the backup has no database 9");
+    sh.says(2, &["restore", &format!("{latest}/9"), "--into", &main], "the checkpoint has no database 9");
     assert_eq!(live.types(&facts), spoiled);
     drop(live);
 
@@ -45,7 +45,7 @@ fn comes_back(kind: Kind, address: &str) {
     sh.expect(0, &["--log", "debug", "backup", &second]);
     assert!(!sh.succeeds("grep -rqaF 'w#rd' zone"), "{PASSWORD} lies in the home");
     new.types("empty");
-    sh.says(4, &["backup", &second], "held data and has none now");
+    sh.says(4, &["backup", &second], "had data, but now has none");
     sh.expect(0, &["backup", &second, "--allow-empty"]);
     sh.types("echo wrong >password");
     sh.expect(8, &["backup", &second]);
@@ -58,7 +58,7 @@ fn comes_back(kind: Kind, address: &str) {
     signal(copy.id(), Signal::INT);
     assert!(copy.wait().unwrap().success());
     until("the copy's end", || processes.iter().all(|(pid, _)| parent(*pid).is_none()).then_some(()));
-    sh.says(4, &["start", &latest, "copy"], "exists already");
+    sh.says(4, &["start", &latest, "copy"], "already exists");
 
     let manual = Server::new(&sh, kind, "hand");
     if !sh.rescues(&main, &kind.lines(&manual.socket, "set +e")) {
@@ -248,7 +248,7 @@ fn functions_find_each_other_and_pg_cron_stays_with_its_database() {
     let main = live.add_as("main");
     sh.expect(0, &["backup"]);
     sh.expect(0, &["check", "--drill"]);
-    sh.says(0, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/old")], "pg_cron are left out");
+    sh.says(0, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/old")], "pg_cron jobs were skipped");
     let new = Server::new(&sh, POSTGRES, "new");
     sh.expect(0, &["restore", &format!("latest:{main}"), "--into", &new.add_as("new")]);
     assert_eq!([live.types("sql old 'table app.v'"), new.types("sql postgres 'table app.t'")], ["2", "1"]);
@@ -319,7 +319,7 @@ fn the_advised_limit_of_redis_takes_a_copy_beside_all_live_keys() {
     sh.expect(0, &["backup", &live.add_as("main")]);
     let restore = ["restore", "latest:redis://main/0", "--into", "redis://main/5"];
     let said = sh.expect(2, &restore);
-    live.types(&format!("cli {}", said.split_once("type: ").unwrap().1.lines().next().unwrap()));
+    live.types(&format!("cli {}", said.split_once("In redis-cli, run: ").unwrap().1.lines().next().unwrap()));
     sh.expect(0, &restore);
     assert_eq!([live.types("facts 0"), live.types("facts 5")], [&*wanted; 2]);
 }
@@ -348,9 +348,9 @@ fn a_user_from_whom_the_server_hides_triggers_is_told_so() {
             "sql mysql 'create user own; grant select, show view, event on *.* to own; grant all on zoo.* to own'",
         );
         sh.expect(0, &["source", "add", &main, "--from", &format!("own@{}", live.socket), "--auto-drill=no"]);
-        sh.says(0, &["backup"], "lacks these rights on *.*: TRIGGER");
+        sh.says(0, &["backup"], "lacks these privileges on *.*: TRIGGER");
         live.types("sql mysql 'grant trigger on *.* to own'");
-        assert!(!sh.expect(0, &["backup"]).contains("lacks these rights"));
+        assert!(!sh.expect(0, &["backup"]).contains("lacks these privileges"));
         sh.types(&format!("zoneward cat latest {main}/databases.sql | grep -i 'trigger.*after insert'"));
     }
 }
@@ -360,7 +360,7 @@ fn a_replica_set_is_stored_with_its_log() {
     let Some(sh) = MONGODB.shell() else { return };
     let mut live = Server::filled(&sh, MONGODB, "live");
     let main = live.add_as("main");
-    sh.says(0, &["backup"], "no replica set");
+    sh.says(0, &["backup"], "not a replica set");
     live.end(Signal::TERM);
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     live.start(&format!(",127.0.0.1 --replSet one --port {port}"));
@@ -370,9 +370,9 @@ fn a_replica_set_is_stored_with_its_log() {
         0,
         &["source", "set", &main, "--from", &format!("saver@127.0.0.1:{port}"), "--password-file", "password"],
     );
-    assert!(!sh.expect(0, &["backup"]).contains("no replica set"));
+    assert!(!sh.expect(0, &["backup"]).contains("not a replica set"));
     sh.says(0, &["check", "--drill"], "with 3 tables");
-    sh.says(0, &["restore", "latest:mongodb://main/shop", "--into", "mongodb://main/a*b"], "only the whole server");
+    sh.says(0, &["restore", "latest:mongodb://main/shop", "--into", "mongodb://main/a*b"], "only if the entire server");
     assert_eq!(live.types("facts 'a*b'"), live.types("facts shop"));
 }
 
@@ -439,7 +439,7 @@ fn a_daemon_adds_a_database_inside_a_folder_and_backs_it_up() {
     sh.expect(0, &["schedule", "set", "daily", "--cron", "* * * * *", "--source", "src", "--idle-wait", "0"]);
     let _up = daemon(&sh);
     until("the database's backup", || sh.succeeds("zoneward ls latest:redis://main | grep dump.rdb").then_some(()));
-    sh.says(0, &["source", "set", "src", "--exclude", "db"], "redis://main is removed");
+    sh.says(0, &["source", "set", "src", "--exclude", "db"], "redis://main was removed");
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_project_comes_back_of_one_moment() {
     assert_eq!([facts("_data2"), facts("2_data")], [&*wanted; 2]);
     assert_eq!(docker.types("ls -A ${NAME}2 | xargs"), ".env conf deep docker-compose.yml");
     docker.types("diff <(cd $NAME; stat -c '%u %a' . conf conf/*) <(cd ${NAME}2; stat -c '%u %a' . conf conf/*)");
-    sh.says(4, &["restore", &format!("latest:{source}"), "--into", &source], "exists already");
+    sh.says(4, &["restore", &format!("latest:{source}"), "--into", &source], "already exists");
     sh.says(0, &["backup", "--full"], "outside, which this source does not store");
     assert_ne!(docker.stored_count(), first);
     let advice = sh.trouble("mount-unsaved").unwrap()["commands"].clone();
@@ -96,15 +96,15 @@ fn a_project_comes_back_of_one_moment() {
     let starts = docker.types("wc -l <outside/starts");
     docker.types("zoneward source add docker://${NAME}_more --snapshot off; zoneward backup docker://${NAME}_more");
     sh.types("mv outside moved");
-    sh.says(0, &["backup", &source], "would not survive a stop");
+    sh.says(0, &["backup", &source], "could not be restarted after a stop");
     sh.types("mv moved outside");
     assert_eq!(docker.types("wc -l <outside/starts"), starts);
     docker.types("cd $NAME; compose down");
     sh.says(4, &["backup", &source], "has no container");
     docker.types("rm $(at _more)/count");
-    sh.says(4, &["backup", &format!("{source}_more")], "are empty now");
+    sh.says(4, &["backup", &format!("{source}_more")], "are now empty");
     docker.types("remove");
-    sh.says(8, &["backup", &source], "no Compose project and no volume");
+    sh.says(8, &["backup", &source], "no Compose project or volume");
     sh.expect(0, &["check", "--read-data"]);
     if sh.rescues(&source, "") {
         assert_eq!(facts("_data"), wanted);
@@ -189,7 +189,7 @@ fn what_ran_runs_again_after_the_engine_or_the_container_has_died() {
         let done = sh.script(&lines).output().unwrap();
         assert_eq!(done.status.code(), Some(if is_read { 3 } else { 8 }), "{moment}: {}", text(&done));
         assert_eq!(docker.types("running").is_empty(), is_stopped, "{moment}");
-        assert!(!is_stopped || text(&done).contains("do not run again"), "{moment}: {}", text(&done));
+        assert!(!is_stopped || text(&done).contains("are not running again"), "{moment}: {}", text(&done));
         assert_eq!(docker.stored_count() != good, is_read, "{moment}");
         sh.expect(0, &["backup", "src"]);
     }

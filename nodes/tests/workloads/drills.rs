@@ -13,19 +13,19 @@ fn a_backup_without_a_daemon_drills_and_keeps_its_exit_code_and_its_json() {
     let live = Server::filled(&sh, REDIS, "live");
     let test = format!("echo >>{}; test -e {}", sh.arg("drills"), sh.arg("good"));
     let drills = || sh.types("wc -l <drills");
-    sh.says(0, &["source", "add", "redis://main", "--from", &live.socket, "--drill", &test], "drilled each week");
+    sh.says(0, &["source", "add", "redis://main", "--from", &live.socket, "--drill", &test], "a weekly drill");
     let done = sh.run(&["--json", "backup"]);
     ends(&done, 0, "its drill failed");
     assert!(!String::from_utf8_lossy(&done.stdout).contains("drill"), "{}", text(&done));
     assert!(sh.trouble("drill-failed").is_some());
-    sh.says(0, &["status"], "redis://main is stored, not yet proven");
+    sh.says(0, &["status"], "redis://main is backed up, but not yet verified");
 
     sh.write("good", "");
-    sh.says(0, &["backup"], "redis://main is proven by a drill");
+    sh.says(0, &["backup"], "redis://main was verified by a drill");
     sh.expect(0, &["backup"]);
     assert_eq!(drills(), "2");
     assert_eq!(sh.trouble("drill-failed"), None);
-    assert!(!sh.says(0, &["status"], "was last proven").contains("--auto-drill"));
+    assert!(!sh.says(0, &["status"], "was last verified").contains("--auto-drill"));
 }
 
 #[test]
@@ -40,8 +40,8 @@ fn no_drill_follows_a_backup_if_it_is_off_write_only_or_scheduled() {
     ));
     assert!(!sh.expect(0, &["backup"]).contains("drill"));
     let said = sh.says(0, &["status"], "check --drill redis://secret --with-owner-key");
-    assert!(said.matches("stored, not yet proven").count() == 3 && !said.contains("--auto-drill"), "{said}");
-    sh.says(2, &["source", "add", "stream://date", "--command", "date", "--auto-drill"], "no database server");
+    assert!(said.matches("backed up, but not yet verified").count() == 3 && !said.contains("--auto-drill"), "{said}");
+    sh.says(2, &["source", "add", "stream://date", "--command", "date", "--auto-drill"], "not a database server");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_drill_leaves_the_disk_its_last_space_and_says_so() {
     set_mode(disk.path(), 0o755);
     let live = Server::filled(&sh, POSTGRES, "live");
     sh.expect(0, &["source", "add", "postgres://main", "--from", &live.socket]);
-    ends(&sh.command(&["backup"]).env("TMPDIR", disk.path()).output().unwrap(), 0, "needs more room");
+    ends(&sh.command(&["backup"]).env("TMPDIR", disk.path()).output().unwrap(), 0, "not enough space for a drill");
     assert_eq!(names(disk.path()), [""; 0]);
     assert_eq!(sh.trouble("drill-failed"), None);
     sh.types(sh.trouble("drill-not-run").unwrap()["commands"][0].as_str().unwrap());
@@ -93,14 +93,14 @@ fn a_drill_judges_the_backup_and_not_the_live_server() {
     let live = Server::filled(&sh, POSTGRES, "live");
     sh.follows("databases.md", &[("add postgres://main", &format!("add postgres://main --from {}", live.socket))]);
     live.types("spoil");
-    sh.says(0, &["check", "--drill"], "is proven: backup 1");
+    sh.says(0, &["check", "--drill"], "is verified: checkpoint 1");
     let proven = sh.status()["databases"][0]["drill"]["proven"].clone();
-    sh.says(0, &["status"], "postgres://main was last proven");
+    sh.says(0, &["status"], "postgres://main was last verified");
 
     sh.expect(0, &["backup"]);
     live.types("sql shop 'insert into orders default values'");
     sh.expect(0, &["check", "--read-data"]);
-    sh.says(5, &["check", "--drill"], "--drill: it ended with exit code 1");
+    sh.says(5, &["check", "--drill"], "--drill: it exited with code 1");
     assert_eq!(sh.status()["databases"][0]["drill"]["proven"], proven);
     sh.expect(0, &["backup"]);
     sh.types(sh.trouble("drill-failed").unwrap()["commands"][0].as_str().unwrap());
@@ -196,7 +196,7 @@ fn a_schedule_drills_on_another_device_once_that_allows_it() {
         })
     };
     assert_eq!(drill(false)["proven"], Value::Null);
-    assert!(zone.ok(0, &["status"]).contains("nobody has allowed redis://main on second"));
+    assert!(zone.ok(0, &["status"]).contains("redis://main has not been allowed on second"));
     assert_eq!(zone.run(1, &["source", "add", "redis://main", "--from", &socket]).status.code(), Some(4));
     zone.ok(1, &["source", "allow", "redis://main"]);
     assert_eq!(drill(true)["device"], "second");
@@ -217,7 +217,7 @@ fn a_server_that_a_token_names_is_called_only_after_a_typed_command() {
     );
     assert!(status == 201 && body.contains("zoneward source allow"), "{body}");
     sh.expect(0, &["source", "set", "redis://main", "--priority", "1"]);
-    sh.says(4, &["backup", "redis://main"], "nobody has allowed");
+    sh.says(4, &["backup", "redis://main"], "has not been allowed on");
     sh.says(0, &["source", "allow", "redis://main"], &sh.arg("password"));
     sh.expect(0, &["backup"]);
     sh.expect(0, &["check", "--drill"]);
@@ -228,7 +228,7 @@ fn a_server_that_a_token_names_is_called_only_after_a_typed_command() {
     let metrics = ask("GET /metrics", "").1;
     assert!(metrics.contains(r#"zoneward_last_drill_success{source="redis://main"} 1"#), "{metrics}");
     sh.expect(0, &["source", "disallow", "redis://main"]);
-    sh.says(4, &["restore", "latest:redis://main/0", "--into", "redis://main/1"], "nobody has allowed");
+    sh.says(4, &["restore", "latest:redis://main/0", "--into", "redis://main/1"], "has not been allowed on");
 }
 
 #[test]
@@ -273,5 +273,5 @@ fn a_copy_of_mariadb_has_a_loadable_function_and_the_only_named_time_zone() {
     );
     let test = r#"mariadb --no-defaults -uroot -S "$ZONEWARD_SOCKET" -e 'select * from shop.needs' | grep 01:00:00"#;
     sh.expect(0, &["source", "add", "mariadb://main", "--from", &format!("root@{}", live.socket), "--drill", test]);
-    sh.says(0, &["backup"], "is proven by a drill");
+    sh.says(0, &["backup"], "was verified by a drill");
 }

@@ -168,7 +168,7 @@ commands=0
 on nas
 types recover '--as nas --yes' >recovered 2>&1 || { cat recovered; false; }
 cat recovered
-not grep 'as before' recovered
+not grep 'working normally again' recovered
 grep -F "echo start-nas" recovered
 service
 same "$(status '[.troubles[] | select(.kind == "not-back").facts.part]' | jq -c)" '["bucket","device","target"]'

@@ -93,7 +93,7 @@ fn json_and_rest_cover_both_kinds() {
     let add = |body: Value| ask("POST /api/v1/sources", &body.to_string()).0;
     assert_eq!(add(json!({"path": "disk://other", "from": "copy"})), 422);
     assert_eq!(add(json!({"path": "disk://other", "from": sh.arg("copy")})), 201);
-    sh.says(4, &["backup", "disk://other"], "nobody has allowed");
+    sh.says(4, &["backup", "disk://other"], "has not been allowed on");
     let sources = ask("GET /api/v1/sources", "").1;
     assert!(
         [r#""kind":"disk""#, r#""kind":"vm""#, r#""passed":true"#].iter().all(|part| sources.contains(part)),

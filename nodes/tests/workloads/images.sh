@@ -77,7 +77,7 @@ a_disk_comes_back_without_its_free_space() {
     zoneward -q restore latest:disk://system --into copy
     holds disk://system/disk.raw copy
     used new 48M
-    says 2 'holds data' restore latest:disk://system --into new
+    says 2 'contains data' restore latest:disk://system --into new
     zoneward -q restore latest:disk://system --into new --overwrite always
     for image in blank new; do
         sfdisk -V $image 2>&1 | not grep -iE 'not on the end|corrupt|mismatch'
@@ -106,7 +106,7 @@ a_disk_that_does_not_fit_or_is_in_use_is_refused() {
     attach small
     says 2 'needs 39862784' restore latest:disk://system --into "$loop" --overwrite always
     attach --sector-size 4096 other
-    says 2 'sectors of 4096' restore latest:disk://system --into "$loop" --overwrite always
+    says 2 'sector size of 4096' restore latest:disk://system --into "$loop" --overwrite always
     mv target away
     not zoneward restore latest:disk://system --into other --overwrite always
     mv away target
@@ -238,7 +238,7 @@ no_parser_of_a_disk_is_root() {
         case $kind in ntfs) mkfs.ntfs -qFQ ntfs ;; *) mkfs.$kind -q $kind ;; esac
         zoneward -q source add disk://$kind --from $kind
     done
-    PATH=$PWD/spies:$PATH zoneward backup 2>&1 | not grep 'stored too'
+    PATH=$PWD/spies:$PATH zoneward backup 2>&1 | not grep 'backed up too'
     PATH=$PWD/spies:$PATH holds disk://ext/disk.raw/2/etc/hosts files/etc/hosts
     PATH=$PWD/spies:$PATH zoneward ls latest:disk://ntfs/disk.raw/0
     for name in "${all[@]}"; do
@@ -268,7 +268,7 @@ root_opens_no_base_that_the_owner_of_an_image_cannot_read() {
     qemu-img create -q -f qcow2 -b "$PWD/secret" -F raw own.qcow2
     chown 61001 own.qcow2
     zoneward -q source add disk://own --from own.qcow2
-    says 8 'which its owner cannot read' backup
+    says 8 'the owner of the former cannot read' backup
     chmod 644 secret
     zoneward -q backup
     holds disk://own/disk.raw secret
@@ -289,15 +289,15 @@ files_of_any_name_come_out_of_an_image() {
     says 0 "$top/2 (ext4)" ls -l latest:$top
     holds $top/2/config/hosts files/etc/hosts
     says 1 "ls -l latest:$top/2/etc" cat latest:$top/2/etc/none/deeper
-    says 1 'holds no' cat latest:$top/2/loop/x
+    says 1 'does not contain' cat latest:$top/2/loop/x
     says 2 'no file system' ls latest:$top/1
-    says 2 'nothing else' restore latest:$top/2/etc --in-place
+    says 2 'accepts only one' restore latest:$top/2/etc --in-place
     zoneward restore latest:$top/2 --to out
     diff -r --no-dereference -x lost+found files out
     same "$(stat -c %a out/etc/su) $(stat -c %Y out/etc/old)" "755 $(stat -c %Y files/etc/old)"
     echo mine >out/etc/hosts
     zoneward restore latest:$top/2/etc/hosts --to out/etc --overwrite never
-    says 0 'is kept as' restore latest:$top/2 --to out
+    says 0 'was saved as' restore latest:$top/2 --to out
     same "$(find out -path 'out/*kept*' -type f -exec cat {} +)" mine
     sector=$(find target -type f -size +4M -not -name 'zoneward-reserve*')
     noise 3M | dd of="$sector" bs=1M seek=3 conv=notrunc status=none
@@ -314,8 +314,8 @@ a_served_disk_keeps_its_writes_and_holds_a_prune_off() {
     serve latest:disk://odd copy
     qemu-img compare -f raw -F raw "$url" disk
     qemu-io -f raw -c 'write -P 9 1M 4k' "$url"
-    says 2 'runs from a backup' prune --apply
-    says 2 'holds another copy' start latest:disk://odd copy
+    says 2 'is running from a checkpoint' prune --apply
+    says 2 'contains a different test instance' start latest:disk://odd copy
     echo more >>disk
     mkdir files
     zoneward -q source add files
@@ -326,10 +326,10 @@ a_served_disk_keeps_its_writes_and_holds_a_prune_off() {
     zoneward -q forget 2 --apply --now
     zoneward -q retention set --prune auto
     says 0 'disk://odd' backup
-    not grep 'made by a prune' said
+    not grep 'created by a prune' said
     finish "$copy"
-    says 0 'made by a prune' backup
-    says 2 'holds another copy' start latest:disk://odd copy
+    says 0 'created by a prune' backup
+    says 2 'contains a different test instance' start latest:disk://odd copy
     serve 1:disk://odd copy
     qemu-io -f raw -c 'read -P 9 1M 4k' "$url"
     kill -9 "$copy"
@@ -343,7 +343,7 @@ a_bitmap_is_used_only_while_it_can_be_trusted() {
     zoneward -q source add vm://web --from qmp
     zoneward -q backup
     human 'savevm early'
-    reads_all() { says 0 'all of vda.raw was read' backup; holds vm://web/vda.raw vda; }
+    reads_all() { says 0 'vda.raw was read in full' backup; holds vm://web/vda.raw vda; }
     for write in 'write -P 1 5M 4k' 'write -z -u 9M 1M' 'write -P 2 50M 64k' 'write -z 50M 64k'; do
         writes vda "$write"
         below "$(backup_reads $vm)" $((400 << 10))
@@ -362,9 +362,9 @@ a_bitmap_is_used_only_while_it_can_be_trusted() {
     reads_all
     finish $vm
     for image in web.qcow2 '-fraw vda'; do eval "qemu-io -c 'write -P 4 3M 4k' $image"; done
-    says 0 'the machine is off' backup
+    says 0 'the virtual machine is off' backup
     holds vm://web/vda.raw vda
-    { zoneward doctor || true; } | not grep 'no machine answers'
+    { zoneward doctor || true; } | not grep 'no virtual machine responds'
     machine
     reads_all
     says 8 'in use' source add disk://same --from web.qcow2
@@ -373,7 +373,7 @@ a_bitmap_is_used_only_while_it_can_be_trusted() {
     says 2 'only raw' restore latest:vm://web/vda.raw --into new.qcow2
     qmp own blockdev-snapshot-sync '{"device": "vda", "snapshot-file": "top.qcow2"}'
     mv qmp lost
-    says 8 'but a QEMU uses' backup
+    says 8 'but a QEMU process is using' backup
     mv lost qmp
     writes vda 'write -P 5 2M 4k'
     reads_all
@@ -431,7 +431,7 @@ the_thirtieth_backup_finds_a_bitmap_that_missed_a_change() {
     for _ in {1..30}; do zoneward -q backup; done
     writes vda 'write -P 1 512k 4k'
     for name in $(bitmaps); do qmp own block-dirty-bitmap-clear "{\"node\": \"vda\", \"name\": \"$name\"}"; done
-    says 3 'had missed changes' backup
+    says 3 'missed some changes' backup
     holds vm://web/vda.raw vda
 }
 
@@ -452,7 +452,7 @@ a_guest_goes_on_whatever_happens_to_its_backup() {
     fallocate -l 150M tmp/other
     till is_tidy
     writes vda 'write -P 2 64k 4k'
-    held_fails 'too little room'
+    held_fails 'not enough space in'
     rm tmp/other
     held_backup
     qmp own job-cancel "{\"id\": \"$(qmp own query-jobs | grep -oP 'zw[^"]+' | sed -n 1p)\"}"
@@ -508,7 +508,7 @@ a_smaller_disk_takes_the_partitions_that_fit() {
         debugfs -R 'cat photo' "$table?offset=2097152" | cmp - files/photo
     done
     mkfs.ext4 -qF disk
-    says 4 exchanged backup disk://dos
+    says 4 'replaced or recreated' backup disk://dos
     zoneward -q backup disk://dos --allow-empty
     says 2 'needs 41943040' restore latest:disk://dos --into dos --overwrite always
 }
@@ -523,9 +523,9 @@ a_dying_disk_is_stored_on_request() {
     attach --read-only dying
     zoneward -q source add disk://old --from "$loop"
     says 8 '--exclude unreadable' backup
-    says 3 'zeros for 4096 bytes' backup disk://old --exclude unreadable
+    says 3 '4096 bytes of the disk are unreadable' backup disk://old --exclude unreadable
     same "$(zoneward cat latest disk://old/unreadable.txt)" "$((3 << 20)) 4096"
-    says 0 'has zeros' restore latest:disk://old --into copy
+    says 0 'contains zeros' restore latest:disk://old --into copy
     dd if=/dev/zero of=good bs=4k seek=768 count=1 conv=notrunc status=none
     cmp copy good
 }
@@ -560,14 +560,14 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     follow machines.md '/etc\/hosts\|zoneward start/d'
     same "$(virsh domstate web2)" running
     for fact in domuuid domiflist; do not test "$(virsh $fact web)" = "$(virsh $fact web2)"; done
-    says 4 'exists already' restore latest:vm://web --into vm://web2
+    says 4 'already exists' restore latest:vm://web --into vm://web2
     virsh destroy web2
     for disk in vda vdb; do qemu-img compare -U -F raw web2-$disk.qcow2 $disk; done
     below "$(du -m web2-vda.qcow2 | cut -f1)" 20
     below "$(backup_reads "$(cat /run/libvirt/qemu/web.pid)")" $((1 << 20))
     virsh destroy web
     zoneward -q source set vm://web --exclude vda
-    says 0 'has the disk vda.raw' backup
+    says 0 'vda.raw is in the previous checkpoint' backup
     holds vm://web/vdb.raw vdb
 
     # A name may be the id of another machine.
@@ -585,7 +585,7 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     till test -e stalled
     not finish $!
     same "$(virsh domstate web3)" paused
-    eval "$(grep -oP 'To go on: \K.*' cut.log)"
+    eval "$(grep -oP 'To resume: \K.*' cut.log)"
     same "$(virsh domstate web3)" running
     qemu-img compare -U -F raw web3-vda.qcow2 vda
     virsh destroy web3
@@ -604,7 +604,7 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     zoneward -q source add vm://plain --from qmp
     zoneward -q backup vm://plain
     sed -i 's/[*]blockpull[*])/*create*) exit 1;/' slow/virsh
-    PATH=$PWD/slow:$PATH says 0 'does not start yet' restore latest:vm://plain --into vm://web4
+    PATH=$PWD/slow:$PATH says 0 'cannot start yet' restore latest:vm://plain --into vm://web4
     same "$(virsh domstate web4)" running
     qemu-img compare -U -F raw web4-vda.qcow2 vda
 }
@@ -677,7 +677,7 @@ a_backup_under_libvirt_outlasts_its_virsh_and_leaves_none() {
     is_tidy_in_libvirt
     zoneward -q source set "vm://$uuid" --hook-limit 10
     PATH=$PWD/slow:$PATH not zoneward backup "vm://$uuid" >said 2>&1
-    grep 'virsh: nothing came for 10 s' said
+    grep 'virsh: no output for 10 s' said
     is_tidy_in_libvirt
     till has_no_virsh
 

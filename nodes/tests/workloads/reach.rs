@@ -89,11 +89,11 @@ scripted! {
     }
     smb_wakings in "wakings" with "smbd smbpasswd faketime" after "kind=smb" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,
-        a_file_that_always_changes_is_never_stitched_and_becomes_a_issue,
+        a_file_that_always_changes_is_never_stitched_and_becomes_an_issue,
         a_full_home_keeps_what_fits,
         programs_folders_are_listed_again_only_before_the_end,
         a_container_is_read_again_and_never_resumed,
-        a_usual_profile_ends_with_0_and_old_patterns_are_a_issue,
+        a_usual_profile_ends_with_0_and_old_patterns_are_an_issue,
     }
     sftp_wakings in "wakings" with "sshd ssh ssh-keygen setpriv faketime" after "kind=sftp" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,

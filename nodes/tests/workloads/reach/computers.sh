@@ -45,18 +45,18 @@ an_awkward_tree_comes_back_equal() {
         follow other-computers.md 'source add sftp:' "/^umask/d; s|bo-mac.local/Users/bo|$(address 4001)|; s/bo-mac/ann/"
     fi
     is_equal "$format"
-    says 0 '0 new, 0 changed, 0 gone' backup
+    says 0 '0 new, 0 changed, 0 deleted' backup
 
     # A folder that cannot be listed, and a file that cannot be read, keep their last version.
     cp -a $files before
     echo newer >$files/a.b
     chmod 0 $files/closed $files/a.b
-    says 3 'closed: cannot list: this account may not read it' backup
+    says 3 'closed: cannot list: this account has no permission to read it' backup
     restores "latest:$source" before
-    says 3 'a.b: this account may not read it' backup --full
+    says 3 'a.b: this account has no permission to read it' backup --full
     restores "latest:$source" before
     chmod 444 $files/closed
-    says 3 'closed: cannot list: this account may not read it' backup
+    says 3 'closed: cannot list: this account has no permission to read it' backup
     restores "latest:$source" before
     chmod 755 $files/closed $files/a.b
     rm -r $files/many $files/a-b; mv $files/a $files/empty; mkdir $files/a
@@ -74,12 +74,12 @@ a_first_backup_goes_on_across_five_sleeps() {
     local bytes=180000000
     for _ in 1 2 3 4 5; do
         relay --end-at $((bytes / 6))
-        says 3 'it stopped answering' backup
+        says 3 'it stopped responding' backup
         wait "$line"
         not has_trouble files-unread
     done
     # While it sleeps, nothing is lost and nobody is alarmed.
-    says 8 'it gives no answer' backup
+    says 8 'it does not respond' backup
     not has_trouble source-refused
     relay
     zoneward -q backup
@@ -100,12 +100,12 @@ a_server_that_freezes_in_a_listing_or_a_file_costs_nothing() {
     cp -a $files before
     noise 9M >$files/z-big; echo new >$files/z-later
     relay --pause-at 100000
-    says 8 'it gives no answer' backup
+    says 8 'it does not respond' backup
     end_relay
     restores "latest:$source" before
     rm $files/z-later
     relay --pause-at 4000000
-    says 3 'z-big: it gives no answer' backup
+    says 3 'z-big: it does not respond' backup
     end_relay
     restores "latest:$source" before
     relay; zoneward -q backup
@@ -140,9 +140,9 @@ a_second_client_holds_locks_renames_and_saves_files() {
     setfattr -n user.DOSATTRIB -v 0x30783130323000 $files/cloud.docx
     "$python" "$here/second_client.py" 4001 hold &
     till test -e held
-    says 3 'mail.pst: another program has it locked' backup
-    grep 'range: another program has it locked' said
-    grep 'cloud.docx: cannot look at: it lies only in a cloud' said
+    says 3 'mail.pst: it is locked by another program' backup
+    grep 'range: it is locked by another program' said
+    grep 'cloud.docx: cannot look at: it is stored only in the cloud' said
     same "$(for name in written mail.pst range cloud.docx; do zoneward cat latest "$source/$name"; done | cut -d' ' -f1 | xargs)" 'second first first first'
     has_trouble files-unread
     kill $!
@@ -188,24 +188,24 @@ a_wrong_login_is_refused_and_a_trial_names_no_file() {
     add
     (umask 077; jq '.password = "wrong"' login.json >wrong.json; jq '.user = "stranger"' login.json >guest.json)
     for file in wrong guest; do
-        says 8 'it does not take this user and password' source add smb://other --from "$(address 4001)" --credentials-file $file.json
+        says 8 'it does not accept this user name and password' source add smb://other --from "$(address 4001)" --credentials-file $file.json
     done
-    says 8 'it has no share of this name' source add smb://other --from 127.0.0.1:4001/None --credentials-file login.json
-    says 8 'its folder cannot be listed: it is not there' source add smb://other --from 127.0.0.1:4001/Users/None --credentials-file login.json
+    says 8 'it has no share with this name' source add smb://other --from 127.0.0.1:4001/None --credentials-file login.json
+    says 8 'cannot list its folder: it is not there' source add smb://other --from 127.0.0.1:4001/Users/None --credentials-file login.json
     says 2 'needs credentials' source set "$source" --from "$(address 4001)"
     zoneward -q source set "$source" --from '\\127.0.0.1:4001\Users\Ann' --credentials-file login.json
     says 3 closed-name backup
     not grep -rqaF "$PASSWORD" zone target
     printf 'changed\nchanged\n' | smbpasswd -c samba/smb.conf -s root
     add_own
-    says 8 'it does not take this user and password' backup
+    says 8 'it does not accept this user name and password' backup
     has_trouble source-refused
 
     (umask 077; jq '.password = "changed"' login.json >ann.json)
     not follow other-computers.md 'zoneward try' "s|ann-laptop.local/Users/Ann|$(address 4001)|" >report 2>&1
     grep 'listed: 2 files' report
     grep encrypted report
-    grep 'failed 1 times: this account may not read it' report
+    grep 'failed 1 times: this account has no permission to read it' report
     not grep -E -e '-name|127\.0|Ann|root' report
 }
 
@@ -247,7 +247,7 @@ a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest() {
     echo new >$files/z/AppData/9
     settle
     relay --pause-at 1000000
-    says 3 'its whole folder has gone' backup --full &
+    says 3 'its entire folder is missing' backup --full &
     local backup=$!
     till test -e paused
     mv $files live/away
@@ -263,7 +263,7 @@ a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest() {
     zoneward -q retention set --keep-last 1
     mv $files/photos $files/pictures
     relay --end-at 500000
-    says 3 'it stopped answering' backup
+    says 3 'it stopped responding' backup
     zoneward --json checkpoints | jq -e '[.checkpoints[].seq] | any(. == 3)'
 }
 
@@ -272,7 +272,7 @@ a_share_that_wants_encryption_gets_it() {
     settle
     serve_smb 4001 'server smb encrypt = required'
     zoneward -q source add smb://ann --from "$(address 4001)" --credentials-file login.json
-    says 3 'a name with a backslash' backup
+    says 3 'a name that contains a backslash' backup
     rm "$files/d\\e"
     restores latest:smb://ann $files
 }
@@ -296,7 +296,7 @@ a_file_that_is_held_locked_and_replaced_meanwhile_comes_whole() {
     is_equal
 }
 
-ruined_files_come_back_as_a_folder() {
+corrupted_files_come_back_as_a_folder() {
     for n in {1..20}; do seq "$n" 500 >"$files/$n.txt"; done
     seq 900000 >$files/1.txt
     settle

@@ -16,7 +16,7 @@ is_refused_again() { below 3 "$(grep -c 'Permission denied' dav/log)"; }
 is_rclone_gone() { ! pgrep -x rclone && ! compgen -G "$TMPDIR/zoneward-rclone-*"; }
 
 a_drive_is_a_target_also_after_a_fire() {
-    says 7 'rclone has no remote of this name' target add rclone://none/Backups
+    says 7 'rclone has no remote with this name' target add rclone://none/Backups
     PATH=$(dirname "$(command -v zoneward)"):/usr/bin says 7 rclone.org/install target add rclone://drive/Backups
     follow drives.md 'target add rclone:' '/rclone config/d; s/onedrive/drive/g'
     zoneward -q target remove first
@@ -93,11 +93,11 @@ a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone() {
     find live -exec touch -d 2024-05-01 {} +
     follow drives.md 'source add rclone:' 's/gdrive:/drive:Documents/'
     restores latest:rclone://drive $files %Ts
-    says 0 '0 new, 0 changed, 0 gone' backup
+    says 0 '0 new, 0 changed, 0 deleted' backup
     cp -a $files before
 
     echo newer >$files/a; chmod 0 $files/a
-    says 3 'a: it is listed, but its server does not give it' backup
+    says 3 'a: it is listed, but its server does not return it' backup
     restores latest:rclone://drive before
     cp -a before/a $files/a
 
@@ -113,7 +113,7 @@ a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone() {
     end_relay
     noise 9M >$files/z-big
     relay --end-at 4000000
-    says 3 'stopped answering' backup
+    says 3 'stopped responding' backup
     restores latest:rclone://drive before
     add_own
     says 8 'rclone' backup

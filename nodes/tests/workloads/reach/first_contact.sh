@@ -64,18 +64,18 @@ a_local_name_is_found_without_a_resolver() {
 
     # A computer that sleeps does not answer to its name either. That is no alarm.
     kill "$avahi"; wait "$avahi" || true
-    says 8 'it gives no answer' backup
+    says 8 'it does not respond' backup
     not has_trouble source-refused
 }
 
 the_first_command_says_what_is_in_the_way() {
     join_by_cable
-    adds 8 'its name cannot be looked up' "$(at ann-laptop)"
-    grep -F 'try it with .local' said
+    adds 8 'its name cannot be resolved' "$(at ann-laptop)"
+    grep -F 'try adding .local' said
     not grep -i wake said
-    adds 8 'no computer on this network answers to its name' "$(at ann-laptop.local)"
+    adds 8 'no computer on this network responds to its name' "$(at ann-laptop.local)"
     not grep -i wake said
-    adds 8 'no computer is reached at its address' "$(at 10.9.0.3)"
+    adds 8 'no computer is reachable at its address' "$(at 10.9.0.3)"
     adds 8 'its port 4002 is closed' "$(at 10.9.0.2 4002)"
     not grep -i wake said
     says 8 'its port 4002 is closed' try "$kind://$(at 10.9.0.2 4002)" --credentials-file login.json
@@ -84,9 +84,9 @@ the_first_command_says_what_is_in_the_way() {
     nft add table inet public
     nft add chain inet public in '{ type filter hook input priority 0; }'
     nft add rule inet public in tcp dport 4001 drop
-    adds 8 'its port 4001 does not answer' "$(at 10.9.0.2)"
-    grep 'a firewall drops' said
-    [ "$kind" = sftp ] || grep 'make the network private' said
+    adds 8 'its port 4001 does not respond' "$(at 10.9.0.2)"
+    grep 'a firewall is dropping' said
+    [ "$kind" = sftp ] || grep 'set the network to Private' said
     nft delete table inet public
     zoneward -q source add "$source" --from "$(at 10.9.0.2)" --credentials-file login.json
 }
@@ -97,7 +97,7 @@ an_old_server_and_a_barred_account_are_named() {
     end_server smb; mv samba samba-old
     serve_smb 4002
     smbpasswd -c samba/smb.conf -d root
-    adds 8 'this account is disabled there' "$(address 4002)"
+    adds 8 'this account is disabled on that computer' "$(address 4002)"
 }
 
 files_are_encrypted_where_the_server_can_and_else_it_is_said() {
@@ -106,7 +106,7 @@ files_are_encrypted_where_the_server_can_and_else_it_is_said() {
     local setting
     for setting in 'server smb3 encryption algorithms = AES-'{128,256}-{GCM,CCM} 'server max protocol = SMB3_0'{0,2}; do
         share '[global]' "$setting"
-        not grep 'does not encrypt' said
+        not grep 'does not use encryption' said
         says 0 ', encrypted' try "smb://$(address "$port")" --credentials-file login.json
         zoneward -q backup --full
         is_equal
@@ -116,12 +116,12 @@ files_are_encrypted_where_the_server_can_and_else_it_is_said() {
     zoneward -q backup --full
     (umask 077; jq '.password = "wrong"' login.json >wrong.json; jq '.user = "stranger"' login.json >guest.json)
     for file in wrong guest; do
-        says 8 'it does not take this user and password' try "smb://$(address "$port")" --credentials-file $file.json
+        says 8 'it does not accept this user name and password' try "smb://$(address "$port")" --credentials-file $file.json
     done
 
     for setting in 'server smb encrypt = off' 'server max protocol = SMB2_'{02,10}; do
         share '[global]' "$setting"
-        grep 'does not encrypt' said
+        grep 'does not use encryption' said
         says 0 ', signed' try "smb://$(address "$port")" --credentials-file login.json
         zoneward -q backup --full
         is_equal
@@ -139,7 +139,7 @@ a_server_that_has_stopped_encrypting_is_refused() {
         says 8 'no longer offers encryption' source set "$source" --credentials-file login.json
     done
     (umask 077; jq '.encryption = "optional"' login.json >plain.json)
-    says 0 'does not encrypt' source set "$source" --credentials-file plain.json
+    says 0 'does not use encryption' source set "$source" --credentials-file plain.json
     settle
     zoneward -q backup
     is_equal
@@ -182,7 +182,7 @@ what_a_share_hides_keeps_its_last_version() {
     chmod 0 "$files"/{Taxes,secret}
     for how in '' --full ''; do
         says 3 'Taxes: cannot ' backup $how
-        grep 'secret: cannot look at: this account may not read it' said
+        grep 'secret: cannot look at: this account has no permission to read it' said
         restores "latest:$source" before
     done
     has_trouble files-unread

@@ -49,7 +49,7 @@ a_shortcut_is_followed_unless_it_leads_in_a_circle() {
     same "$(cd out && find . -mindepth 1 | sort | xargs)" './1 ./file ./inner ./shared ./shared/3 ./to-b ./to-b/2'
 }
 
-a_full_drive_says_so_and_our_advice_frees_its_room() {
+a_full_drive_says_so_and_our_advice_frees_its_space() {
     only_target
     noise 3M >src/film
     zoneward -q backup src
@@ -80,5 +80,5 @@ a_listing_that_lags_is_no_damage_and_a_lost_copy_is() {
 
     rm lag
     rm "$(find live -name 00001 -printf %h -quit | sed -E 's/\.[0-9a-f]{16}$//')".*.zws
-    says 5 "does not hold it" check
+    says 5 "it is not on the target" check
 }

@@ -119,7 +119,7 @@ an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
     for n in 1 2 3; do for name in stays fails dir/inside; do echo "$name of $n" >"real/2020-01-0$n/$name"; done; done
     says 0 'nothing was stored' source import /old real/*
     same "$(backups)" 1
-    says 4 'is a source' source import "$PWD/own" real/* --apply
+    says 4 'is already a source' source import "$PWD/own" real/* --apply
     says 2 'have the same date' source import /old real/2020-01-01 real/2020-01-02@2020-01-01T00:00
     says 2 'in the future' source import /old real/2020-01-01@2999-01-01
 
@@ -130,9 +130,9 @@ an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
     # Neither a schedule nor a plain backup reads the source that is left.
     zoneward backup >said
     not grep /old said
-    zoneward source ls | grep 'its import has not ended'
+    zoneward source ls | grep 'its import is unfinished'
     "${import[@]}" >said 2>&1 || same $? 3
-    grep '(backup 2 has this date)' said
+    grep '(checkpoint 2 already has this date)' said
     same "$(backups)" 5
     zoneward -q restore "$(number_of 2020-01-02):/old" --to second
     same "$(find second -type f -exec cat {} +)" 'stays of 2'
@@ -177,7 +177,7 @@ each_series_of_restic_is_kept() {
     done
     follow moving-in.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots" >told 2>&1
     fusermount3 -u old
-    grep 'these are 3 series' told
+    grep 'these backups form 3 series' told
     same "$(kept Documents/file), $(kept Pictures/file)" 'desk-2 laptop-2, photo-2'
 }
 

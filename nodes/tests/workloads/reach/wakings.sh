@@ -15,7 +15,7 @@ add_any() {
     : >moved
 }
 # waking MB: a backup that the computer's sleep cuts after so many bytes.
-waking() { relay --end-at $(($1 * 1000000)); says 3 'it stopped answering' backup; wait "$line"; }
+waking() { relay --end-at $(($1 * 1000000)); says 3 'it stopped responding' backup; wait "$line"; }
 whole() { relay "$@"; zoneward -q backup; end_relay; }
 holds() { zoneward cat latest "$source/$1" 2>/dev/null | cmp -s - "$files/$1"; }
 moved_mb() { echo $((($(paste -sd+ moved)) / 1000000)); }
@@ -69,7 +69,7 @@ documents_go_first_and_a_large_file_goes_on_where_it_was_cut() {
     is_equal
 }
 
-a_file_that_always_changes_is_never_stitched_and_becomes_a_trouble() {
+a_file_that_always_changes_is_never_stitched_and_becomes_an_issue() {
     local busy="$files/Documents/[1] mail.pst"
     noise 30000000 >"$busy"
     noise 17000000 >"$files/AppData/Roaming/behind"
@@ -160,7 +160,7 @@ a_container_is_read_again_and_never_resumed() {
     holds Documents/vault.hc
     use
     relay
-    says 0 '0 new, 0 changed, 0 gone' backup
+    says 0 '0 new, 0 changed, 0 deleted' backup
     not holds Documents/vault.hc
     faketime -f +8d zoneward -q backup
     is_equal
@@ -171,11 +171,11 @@ a_resumed_file_that_may_be_a_container_is_named() {
     add_any
     waking 12
     relay
-    says 0 'holiday.mp4: it came over several wakings' backup
+    says 0 'holiday.mp4: it may be an encrypted container, and was transferred' backup
     is_equal
 }
 
-a_usual_profile_ends_with_0_and_old_patterns_are_a_trouble() {
+a_usual_profile_ends_with_0_and_old_patterns_are_an_issue() {
     local browser=AppData/Local/Google/Chrome/Default notes=AppData/Local/Packages/Notes/LocalCache
     mkdir -p "$files/$browser"/{Cache,Network} "$files/$notes"
     : >"$files/$browser/LOCK"
@@ -185,7 +185,7 @@ a_usual_profile_ends_with_0_and_old_patterns_are_a_trouble() {
     "$python" "$here/second_client.py" 4001 lock "$browser/LOCK" "$browser/Network/Cookies" &
     till test -e held
     relay
-    says 0 'Cookies: it is locked, and passed over' backup
+    says 0 'Cookies: it is locked and was skipped' backup
     not has_trouble files-unread
     not has_trouble patterns-wide
     holds $browser/LOCK

@@ -35,7 +35,7 @@ own_tmp=${TMPDIR:-}
 if [ "$own_tmp" ]; then TMPDIR=$own_tmp; else unset TMPDIR; fi
 
 PLAIN=plain-7731
-NOT_FOLLOWED='others may change the link'
+NOT_FOLLOWED='other users can change the symlink'
 # A shell that takes this name for code runs `ran`: without quotes, in single ones and in double ones.
 # shellcheck disable=SC2016 # It must stay text.
 ODD='-a'\''`ran`'\''b"c`ran` $(ran)";'
@@ -105,4 +105,4 @@ is_closed() { [ -e "$1" ] && same "$(find /proc/[0-9]*/fd -lname "$1" -o -lname 
 # has_no_client PORT: a server listens there, and nobody is connected.
 has_no_client() { [ "$(ss -Htln "sport = $1")" ] && same "$(ss -Htn state established "sport = $1")" ''; }
 # A drill's exit code alone would not show that it ran.
-proves_by_drill() { zoneward check --drill; says 0 'last proven by a drill' status --all; }
+proves_by_drill() { zoneward check --drill; says 0 'last verified by a drill' status --all; }

@@ -12,7 +12,7 @@ burn() { drop; }
 back() { drop; zoneward restore latest:$SOURCE --into $SOURCE; }
 drill() { proves_by_drill; }
 beside() {
-    says 4 'exists already' restore latest:$SOURCE/$SHOP --into $SOURCE/$SHOP
+    says 4 'already exists' restore latest:$SOURCE/$SHOP --into $SOURCE/$SHOP
     zoneward restore latest:$SOURCE/$SHOP --into $SOURCE/$COPY
     look $COPY
 }

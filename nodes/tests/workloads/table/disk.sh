@@ -23,7 +23,7 @@ burn() { rm live/disk; }
 finish_by_hand() { zoneward restore latest:$SOURCE --into live/disk; }
 back() { rm live/disk; zoneward restore latest:$SOURCE --into live/disk; }
 beside() {
-    says 2 'holds data' restore latest:$SOURCE --into live/disk
+    says 2 'contains data' restore latest:$SOURCE --into live/disk
     zoneward restore latest:$SOURCE --into copy
     look copy
 }

@@ -41,7 +41,7 @@ exchange() { local files; remove; up; files=$(at _data); echo 3 >"${files:?}/ver
 burn() { remove; rm -r "$NAME"; }
 back() { remove; zoneward restore "latest:$SOURCE" --into "$SOURCE"; up; }
 beside() {
-    says 4 'exists already' restore "latest:$SOURCE" --into "$SOURCE"
+    says 4 'already exists' restore "latest:$SOURCE" --into "$SOURCE"
     zoneward restore "latest:$SOURCE" --into "${SOURCE}2"
     look_at "$(at 2_data)"
     docker volume rm "${NAME}2_data" >&2

@@ -24,7 +24,7 @@ inventory() {
 }
 
 if [ "$CONTINUOUS" ]; then
-    OMITTED='come back empty: shop/scratch'
+    OMITTED='empty after a restore: shop/scratch'
     omit() { sql shop 'create unlogged table scratch(n int)'; }
     ravage() { sql shop 'delete from orders where id > 100'; }
     by_hand() {
@@ -43,7 +43,7 @@ if [ "$CONTINUOUS" ]; then
         look
     }
 else
-    OMITTED='passwords of its users are not stored'
+    OMITTED='passwords of its users are not backed up'
     omit() {
         sql postgres 'create role reader login in role pg_read_all_data'
         zoneward source set "$SOURCE" --from "reader@$SOCKET"

@@ -4,7 +4,7 @@ SCHEME=redis CLIENT=redis-cli SOCKET=$PWD/live/redis.sock
 . "$TESTS/table/database.sh"
 SHOP=0
 COPY=5
-OMITTED='settings.txt is not stored'
+OMITTED='settings.txt is not backed up'
 
 set_up() { mkdir -p live/data; (cd live || exit; serve) >>live/log 2>&1 & till answers; }
 tear_down() { cli shutdown nosave; till test ! -e "$SOCKET"; }

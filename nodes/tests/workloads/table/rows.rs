@@ -136,7 +136,7 @@ fn is_unharmed_by_restores(it: &Fixture<'_>) {
 fn is_read_only_where_allowed(it: &Fixture<'_>) {
     let stored = it.latest();
     let pair = it.pair();
-    it.types(r#"zoneward source set "$SOURCE" --node other; says 4 'nobody has allowed' backup"#);
+    it.types(r#"zoneward source set "$SOURCE" --node other; says 4 'has not been allowed on' backup"#);
     drop(pair);
     // Until the move, the first device has recorded moments.
     assert!(it.is_continuous || it.latest() == stored);
@@ -185,7 +185,7 @@ fn names_what_is_left_out(it: &Fixture<'_>) {
 fn keeps_its_last_copy(it: &Fixture<'_>) {
     let stored = it.latest();
     it.types(&format!(
-        "zoneward check; says 4 stays forget 1 --apply; zoneward forget --keep-last 1 --apply; zoneward prune --apply
+        "zoneward check; says 4 'newest checkpoint cannot be deleted' forget 1 --apply; zoneward forget --keep-last 1 --apply; zoneward prune --apply
         {SECOND_TARGET}; says 4 --lose-copies target remove first"
     ));
     assert_eq!(it.latest(), stored);

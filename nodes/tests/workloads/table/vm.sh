@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
 SOURCE=vm://main
-OMITTED='has the disk vdb.raw'
+OMITTED='vdb.raw is in the previous checkpoint'
 
 needs() { is_root; type qemu-system-x86_64 qemu-img qemu-storage-daemon python3; }
 # bootable FILE: a disk of noise that prints "login:" on the serial line, and halts.
