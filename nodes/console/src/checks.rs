@@ -220,7 +220,7 @@ pub fn examples() -> Vec<super::Example> {
         page(v, &ChecksView { last, drills, ..Default::default() }, &FormRetry::default())
     }
     fn found(count: u64) -> Option<Option<CheckJobVerdict>> {
-        let named = (0..count).map(|_| (Some("usb".into()), "the grace".into())).collect();
+        let named = (0..count).map(|_| (Some("usb".into()), "the grace period".into())).collect();
         let files = (0..count).map(|_| ("/srv/photos/lake.jpg".into(), true)).collect();
         let found = CheckJobFindings {
             bytes_read: 8 << 30,

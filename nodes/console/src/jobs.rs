@@ -327,8 +327,8 @@ pub fn examples() -> Vec<super::Example> {
         ("job-bad", |v| {
             let failure = JobFailure {
                 result_code: zoneward_ops::errors::table::NOT_MOVED.number,
-                what: "nothing has moved".into(),
-                why: Some(t!("{name} does not answer", name = "attic")),
+                what: "the source was not moved".into(),
+                why: Some(t!("{name} does not respond", name = "attic")),
                 help: None,
             };
             page(

@@ -16,7 +16,7 @@ from zone import PASSPHRASE
 #: Words of Zoneward's own that a newcomer would have to learn, and the most that the day may bring.
 CONCEPTS = {
     "passphrase": "passphrase",
-    "recovery kit": "recovery kit|24 words",
+    "recovery kit": "recovery kit|24 words|recovery words",
     "invitation": "invit",
     "assistant": "assistant",
     "source": r"\bsources?\b",
@@ -28,12 +28,12 @@ CONCEPTS = {
     "node": r"\bnodes?\b",
     "checkpoint": "checkpoint",
     "sector": "sector",
-    "vote": r"\bvote|majority|leader|witness|quorum",
+    "vote": r"\bvot(e|ing)|majority|leader|witness|quorum",
     "head": r"\bheads?\b",
     "daemon": "daemon",
     "token": "token",
     "prune": "prune|retention|forget",
-    "level": r"\blevel\b",
+    "level": r"\b(level|rating)\b",
     "priority": "priority",
 }
 CONCEPTS_MAX = 8
@@ -90,12 +90,12 @@ def first_computer(day: Day, seat: Seat, disk: str) -> str:
     day.steps += 1
     seat.root(f"mkdir -p /media/ann/Elements; mount {disk} /media/ann/Elements")
     browser.see("Use Elements", "#disks")
-    day.see(browser, "Which disk", "disk")
+    day.see(browser, "Choose a disk", "disk")
     day.use(browser, "Use Elements")
     day.see(browser, "Choose a passphrase")
     day.use(browser, "Passphrase", PASSPHRASE)
-    day.use(browser, "Once more", PASSPHRASE)
-    day.use(browser, "Go on")
+    day.use(browser, "Enter it again", PASSPHRASE)
+    day.use(browser, "Continue")
     day.see(browser, "Print the recovery kit", "kit")
     own = browser.tab()
     day.use(browser, "Open the kit")
@@ -108,7 +108,7 @@ def first_computer(day: Day, seat: Seat, disk: str) -> str:
     browser.switch(own)
     for label in browser.texts("form label"):
         day.use(browser, label, words[int(label.split()[1]) - 1])
-    day.use(browser, "I have it on paper")
+    day.use(browser, "I have a paper copy")
     choose_folders(day, seat)
     day.told("the first computer has its disk, its kit and its first backup")
     return " ".join(words)
@@ -116,7 +116,7 @@ def first_computer(day: Day, seat: Seat, disk: str) -> str:
 
 def choose_folders(day: Day, seat: Seat) -> None:
     day.see(seat.browser, "What should be backed up?")
-    day.use(seat.browser, "Back them up")
+    day.use(seat.browser, "Start the backup")
     day.see(seat.browser, "is set up", "tasks")
     is_stored = f"zoneward cat latest /home/{seat.user}/Pictures/lake.png | cmp - /home/{seat.user}/Pictures/lake.png"
     wait("the first backup", lambda: seat.root(f"if {is_stored} >/dev/null 2>&1; then echo yes; fi"), 300)
@@ -125,7 +125,7 @@ def choose_folders(day: Day, seat: Seat) -> None:
 def further_computer(day: Day, first: Seat, new: Seat, name: str) -> None:
     day.use(first.browser, "Add a computer")
     day.see(first.browser, "Add a computer")
-    day.use(first.browser, "A name for it", name)
+    day.use(first.browser, "Name of the new computer", name)
     day.use(first.browser, "Passphrase", PASSPHRASE)
     let_in(day, first, new, name)
     day.use(new.browser, "Choose folders")
@@ -135,18 +135,18 @@ def further_computer(day: Day, first: Seat, new: Seat, name: str) -> None:
 
 def let_in(day: Day, first: Seat, new: Seat, name: str) -> None:
     day.use(first.browser, "Show the invitation")
-    day.see(first.browser, "Bring this invitation")
+    day.see(first.browser, "Copy this invitation")
     day.steps += 1
     code = first.browser.text(".command code")
     browser = day.menu(new)
-    day.use(browser, "Another one has Zoneward")
+    day.use(browser, "Another computer already has Zoneward")
     day.see(browser, "Add this computer")
-    day.use(browser, "The invitation", code)
-    day.use(browser, "Go on")
+    day.use(browser, "Invitation from the other computer", code)
+    day.use(browser, "Continue")
     day.see(browser, "go to the other computer")
     day.see(first.browser, "show these words", "words")
     assert first.browser.text(".words") == browser.text(".words")
-    day.use(first.browser, "Yes, let it in")
+    day.use(first.browser, "Yes, let it join")
     day.see(first.browser, f"{name} has joined")
     day.use(first.browser, "Done")
     day.see(browser, "This computer has joined")
@@ -161,12 +161,12 @@ def phone_of_a_member(day: Day, seat: Seat, phone: Browser) -> None:
     day.use(browser, "Name", "Bo")
     day.use(browser, "/home/bo", SPACE)
     day.use(browser, "New password", PASSWORD)
-    day.use(browser, "Once more", PASSWORD + ENTER)
+    day.use(browser, "Enter it again", PASSWORD + ENTER)
     browser.see("Saved")
     day.steps += 1
     browser.open(home)
-    day.use(browser, "Let a phone in")
-    day.see(browser, "Let a phone in")
+    day.use(browser, "Connect a phone")
+    day.see(browser, "Connect a phone")
     day.use(browser, "Show the code")
     day.see(browser, "Scan this", "phone")
     day.steps += 2
@@ -188,54 +188,54 @@ def photo_comes_back(day: Day, seat: Seat, phone: Browser) -> None:
     day.steps += 1
     phone.press("lake.png")
     day.see(phone, "lake.png")
-    day.use(phone, "Put back")
-    day.see(phone, "Your files are back")
+    day.use(phone, "Restore in place")
+    day.see(phone, "Your files were restored")
     assert seat.root("cmp /tmp/lake.png /home/bo/Pictures/lake.png; stat -c %U /home/bo/Pictures/lake.png") == "bo"
     day.told("the deleted photo is back")
 
 
 def after_a_fire(day: Day, lost: list[Seat], seat: Seat, second: Seat, disk: str, words: str) -> None:
     # The member was added a moment ago, and settings may take five minutes.
-    wait("a target has the member", lambda: "on no target yet" not in lost[1].root("zoneward status"), 300)
+    wait("a target has the member", lambda: "not stored on any target yet" not in lost[1].root("zoneward status"), 300)
     for old in lost:
         old.root("systemctl stop zoneward; umount /media/ann/Elements 2>/dev/null || true")
     seat.root(f"rm -r /home/ann/Pictures; mkdir -p /media/ann/Elements; mount {disk} /media/ann/Elements")
     browser = day.menu(seat)
     day.use(browser, "I have lost all")
-    day.use(browser, "Look on Elements")
-    day.see(browser, "Type the 24 words")
-    day.use(browser, "The 24 words", words)
-    day.use(browser, "Look for my backups")
-    day.see(browser, "Your backups are here", "found")
+    day.use(browser, "Search Elements")
+    day.see(browser, "Enter the 24 recovery words")
+    day.use(browser, "The 24 recovery words", words)
+    day.use(browser, "Find my backups")
+    day.see(browser, "Found your backups", "found")
     day.steps += 1
     browser.tick("desktop")
-    day.use(browser, "Bring the files back")
-    day.see(browser, "Your files are back")
+    day.use(browser, "Restore the files")
+    day.see(browser, "Your files were restored")
     assert seat.root("base64 -w0 /home/ann/Pictures/lake.png") == base64.b64encode(photo()).decode()
-    day.use(browser, "Go on")
-    day.see(browser, "This is not back yet", "not-back")
+    day.use(browser, "Continue")
+    day.see(browser, "Items not yet restored", "not-back")
     day.told("after a fire, a new computer has the files of the first")
 
     second.root("rm -r /home/bo/Pictures")
     day.use(browser, "Replace it with a new computer")
     day.see(browser, "Add a computer")
-    day.use(browser, "The 24 words", words)
+    day.use(browser, "The 24 recovery words", words)
     let_in(day, seat, second, "laptop")
     day.use(second.browser, "See what is missing")
-    day.see(second.browser, "This is not back yet")
-    day.use(second.browser, "The 24 words", words)
-    day.use(second.browser, "Show them")
+    day.see(second.browser, "Items not yet restored")
+    day.use(second.browser, "The 24 recovery words", words)
+    day.use(second.browser, "Show these settings")
     second.browser.see("member Bo")
-    day.see(second.browser, "This is not back yet", "question")
-    day.use(second.browser, "Bring all this back")
-    day.see(second.browser, "This step has ended")
-    day.use(second.browser, "Go on")
-    day.see(second.browser, "This is not back yet")
+    day.see(second.browser, "Items not yet restored", "question")
+    day.use(second.browser, "Restore all of this")
+    day.see(second.browser, "This step is finished")
+    day.use(second.browser, "Continue")
+    day.see(second.browser, "Items not yet restored")
     assert second.root("base64 -w0 /home/bo/Pictures/lake.png") == base64.b64encode(photo()).decode()
     assert "Bo" in second.root("cat /var/lib/zoneward/secrets/console.json")
-    day.use(second.browser, "Do without it")
-    day.use(second.browser, "Take it off the list")
-    day.see(second.browser, "Everything is back", "all-back")
+    day.use(second.browser, "Do not restore")
+    day.use(second.browser, "Remove from the list")
+    day.see(second.browser, "Everything is restored", "all-back")
     assert not second.browser.texts(".callout"), second.browser.text()
     wait("the same list on the first one", lambda: '"not_back":[]' in seat.root("zoneward --json status"))
     day.told("the second computer has its files and its people, and the third is given up")
@@ -254,7 +254,7 @@ def main(run: str, disk: str, shots: str = "") -> None:
         guest = Seat(stack, desktop.container, "guest")
         assert "ot authorized" in guest.launch("zoneward") or "authentication agent" in guest.root("cat /tmp/complaint")
         guest.browser.open(desktop.launch("zoneward"))
-        guest.browser.see("This page is not yours")
+        guest.browser.see("You do not have access to this page")
         try:
             words = first_computer(day, desktop, disk)
             further_computer(day, desktop, laptop, "laptop")

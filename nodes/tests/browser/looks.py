@@ -11,7 +11,7 @@ from browser import Browser
 #: Latin words that Chinese texts use too.
 SHARED = re.compile(
     r"[KMGTPE]i?B|Zoneward|Linux|USB|NAS|WebDAV|SFTP|SSH|TLS|HTTPS?|URL|API|REST|UTC|ID|IP|CPU|UDP|VPN|ZIP|PDF"
-    r"|Windows|Internet|Mac|ssh|ed|BEGIN|END|Docker|Compose|pdftoppm|poppler|utils"
+    r"|Windows|Internet|Mac|ssh|ed|BEGIN|END|Docker|Compose|pdftoppm|poppler|utils|SMTP|root"
 )
 COMMAND = re.compile(r"\b(zoneward|sudo|systemctl)( [!-~]+)+")
 #: A name is one word, so prose is two words in a row.

@@ -56,7 +56,7 @@ def download(nas: Device, browser: Browser, part_mib: int | None) -> list[Path]:
     if part_mib:
         browser.open(f"{nas.url}files/parts?of={quote(SOURCE)}&part_size={part_mib << 20}")
     else:
-        browser.press("Save the folder as ZIP")
+        browser.press("Download folder as ZIP")
     wait("a download or the parts", lambda: any(browser.downloads.iterdir()) or "Part 1" in browser.text(), LONG)
     if any(browser.downloads.iterdir()):
         return [saved(browser, "ann.zip")]

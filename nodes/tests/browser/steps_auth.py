@@ -21,9 +21,9 @@ MENU = ["Files", "Activity", "Setup", "Recovery", "Overview"]
 
 def set_password(browser: Browser) -> None:
     browser.fill("New password", PASSWORD)
-    browser.fill("Once more", PASSWORD)
+    browser.fill("Enter it again", PASSWORD)
     browser.press("Set the password")
-    browser.see("The password is saved")
+    browser.see("Password saved")
 
 
 def unlock(browser: Browser) -> None:
@@ -78,7 +78,7 @@ def test_after_signing_in_one_is_on_the_page_that_was_asked_for(zone: Zone, brow
     browser.open(nas.url + "sources/new?at=%2F")
     browser.fill("Code", "0000-0000-0000")
     browser.press("Sign in", "main")
-    browser.see("does not know this code")
+    browser.see("does not recognise this code")
     browser.fill("Code", nas.run("ui")["code"].lower())
     browser.press("Sign in", "main")
     browser.arrive(nas.url + "sources/new?at=%2F")
@@ -137,12 +137,12 @@ def test_39_the_keyboard_alone_signs_in_and_sets_a_password(zone: Zone, browser:
     wait("the focus in the field", lambda: browser.focused() == "Code")
     browser.keys(nas.run("ui")["code"] + ENTER)
     browser.arrive(nas.url + "browsers")
-    browser.tab_to("Go to the content")
+    browser.tab_to("Skip to content")
     browser.keys(ENTER)
-    for label, keys in (("New password", PASSWORD), ("Once more", PASSWORD + ENTER)):
+    for label, keys in (("New password", PASSWORD), ("Enter it again", PASSWORD + ENTER)):
         browser.tab_to(label)
         browser.keys(keys)
-    browser.see("The password is saved")
+    browser.see("Password saved")
     assert list(looks.faults(browser)) == []
 
 
@@ -158,17 +158,17 @@ def test_39_the_keyboard_alone_adds_a_target_and_restores(zone: Zone, browser: B
     browser.arrive("targets/new")
     reach("Address or code", str(zone.folder / "disk") + ENTER)
     browser.see("Test and add")
-    reach("Use this folder all the same", SPACE)
+    reach("Use this folder anyway", SPACE)
     reach("Test and add")
-    browser.see("is added", "h1")
+    browser.see("was added", "h1")
     nas.run("backup", file.parent)
     browser.open(nas.url + folder_page(file.parent))
     browser.see(file.name, "table")
     reach(file.name, SPACE)
-    reach("Restore what is ticked")
+    reach("Restore selected")
     to = Path(browser.value("New folder"))
     reach("Start the restore")
-    browser.see("Your files are back")
+    browser.see("Your files were restored")
     assert (to / file.name).read_text() == "Dear Bo"
 
 
@@ -182,7 +182,7 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
     nas.sign_in(browser, "browsers")
     set_password(browser)
     browser.open(nas.url + restore)
-    browser.see("You may close this page")
+    browser.see("You can close this page")
     # The page is busy and looks all the time, and yet it locks.
     browser.see("home is locked", "h1")
     assert "films" not in browser.run("return document.documentElement.outerHTML")

@@ -26,17 +26,17 @@ def test_a_members_deleted_photo_comes_back_on_her_laptop_from_a_phone(zone: Zon
     laptop.run("backup", lake.parent, "--allow-empty")
     laptop.sign_in(browser, "setup")
     browser.press("laptop", "#devices")
-    browser.press("Allow it")
-    browser.see("may put files back here")
+    browser.press("Allow")
+    browser.see("can restore files in place on this node")
 
     nas.sign_in(browser, "setup")
-    browser.press("People with their own sign-in")
+    browser.press("User accounts")
     browser.press("Add a person")
     browser.fill("Name", "Ann")
     browser.tick("Photos on laptop")
     for password in ("password1234", PASSWORD):
         browser.fill("New password", password)
-        browser.fill("Once more", password + ENTER)
+        browser.fill("Enter it again", password + ENTER)
         browser.see("Saved" if password == PASSWORD else "too easy to guess")
 
     browser.forget_cookies()
@@ -45,24 +45,24 @@ def test_a_members_deleted_photo_comes_back_on_her_laptop_from_a_phone(zone: Zon
     browser.fill("Your name", "ann")
     browser.fill("Password or code", PASSWORD + ENTER)
     browser.see("Photos on laptop", "#sources")
-    assert browser.texts("header nav a") == ["Overview", "Files", "My sign-in"]
+    assert browser.texts("header nav a") == ["Overview", "Files", "My account"]
     browser.fill("q", "lake" + ENTER)
     browser.see("1 name matches")
-    browser.press("Get it back")
+    browser.press("Restore options")
     browser.press("Preview")
     wait("the photo", lambda: browser.run("return document.querySelector('main img')?.naturalWidth") == 800)
     assert browser.run("return document.querySelector('main img').getBoundingClientRect().height") > 100
     assert browser.run("return document.documentElement.scrollWidth") <= 320
-    browser.tab_to("Put back")
+    browser.tab_to("Restore in place")
     browser.keys(ENTER)
-    browser.see("Your files are back")
+    browser.see("Your files were restored")
     assert lake.read_bytes() == photo()
-    browser.press("My sign-in")
+    browser.press("My account")
     browser.press("Sign out")
     browser.see("Sign in to home")
 
     nas.sign_in(browser, "deeds")
-    browser.see(f"Ann: Putting back\n{lake}")
+    browser.see(f"Ann: Restoring to the original location\n{lake}")
 
 
 def test_a_preview_runs_nothing_and_a_folder_comes_as_an_archive(zone: Zone, browser: Browser) -> None:
@@ -70,7 +70,7 @@ def test_a_preview_runs_nothing_and_a_folder_comes_as_an_archive(zone: Zone, bro
     file, picture = zone.write("Site/<b>页面.html", page), zone.write("Site/more/lake.png", photo())
     nas.run("backup", file.parent)
     nas.sign_in(browser, f"files?at={quote(str(file.parent))}")
-    browser.press("Save the folder as ZIP")
+    browser.press("Download folder as ZIP")
     with zipfile.ZipFile(io.BytesIO(browser.downloaded("Site.zip"))) as archive:
         found = {name: archive.read(name) for name in archive.namelist() if not name.endswith("/")}
     assert "<b>页面.html → Site/_b_页面.html" in found.pop("Site-left-out.txt").decode()
@@ -93,11 +93,11 @@ def test_a_large_folder_comes_in_parts(zone: Zone, browser: Browser) -> None:
     zone.write("Videos/more/z.txt", "last")
     nas.run("backup", film.parent)
     nas.sign_in(browser, f"files?at={quote(str(film.parent))}")
-    browser.press("Save the folder as ZIP")
-    browser.see("Videos comes in 3 parts")
+    browser.press("Download folder as ZIP")
+    browser.see("Videos is split into 3 parts")
     browser.tab_to("Part 3")
     browser.keys(ENTER)
     with zipfile.ZipFile(io.BytesIO(browser.downloaded("Videos-part-3.zip"))) as archive:
         assert archive.namelist() == ["Videos/", "Videos/more/", "Videos/more/z.txt"]
     browser.press("10 GiB")
-    browser.see("Videos as a ZIP")
+    browser.see("Download Videos as ZIP")

@@ -98,14 +98,14 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     browser.press("Thesis.odt")
     browser.see("Thesis.odt has 3 versions")
     within(24, 1, "the versions of a file")
-    browser.see("This version cannot be reached: first is away")
+    browser.see("This version is unavailable: first is offline")
     (zone.folder / "drawer").rename(zone.target)
 
     command = nas.begin("versions", thesis)
     command.end()
     assert browser.texts("tbody td:nth-child(3)") == [f"{line['size']} B" for line in reversed(command.lines()[:-1])]
     assert [line["kept"] for line in command.lines()[:-1]] == ["no_end"] * 3
-    assert browser.text("table").count("Kept with no end date") == 3
+    assert browser.text("table").count("Kept indefinitely") == 3
     browser.press("Download", "tbody tr:last-child")
     assert browser.downloaded("Thesis.odt") == b"one"
     browser.open(nas.url + "files?q=letter")
@@ -119,7 +119,7 @@ def test_a_large_folder_comes_in_small_pages_with_each_name_once(zone: Zone, bro
         zone.write(f"Photos/{name}", "")
     nas.run("backup", zone.files / "Photos")
     nas.sign_in(browser, folder_page(zone.files / "Photos"))
-    browser.press("Show as a list")
+    browser.press("List view")
     seen: list[str] = []
     while len(seen) < len(names):
         browser.see(names[len(seen)], "tbody tr:first-child")
@@ -155,20 +155,20 @@ def test_25_a_newer_file_stays_and_the_old_one_comes_back_beside_it(zone: Zone, 
     nas.run("backup", file.parent)
     file.write_text("newer")
     nas.sign_in(browser, folder_page(file.parent))
-    browser.press("Restore what is ticked")
-    browser.see("Nothing is ticked")
+    browser.press("Restore selected")
+    browser.see("Nothing is selected")
     browser.press("Choose files")
     browser.tick("caf")
     browser.tab_to("budget.ods")
     browser.keys(SPACE)
-    browser.tab_to("Restore what is ticked")
+    browser.tab_to("Restore selected")
     browser.keys(ENTER)
     browser.see("Restore 2 files")
     suggested = Path(browser.value("New folder"))
     browser.fill("New folder", str(file.parent) + ENTER)
     browser.see("must be new", ".fault")
     browser.fill("New folder", str(suggested) + ENTER)
-    browser.see("Your files are back")
+    browser.see("Your files were restored")
     within(25, 10, "a file is restored")
     back = suggested / file.name
     assert (file.read_text(), back.read_text(), (suggested / odd.name).read_text()) == ("newer", "old", "odd")
@@ -190,7 +190,7 @@ def test_26_31_a_restore_outlives_its_page_and_a_restart_and_brings_the_importan
     browser.press("Restore the whole folder")
     to = Path(browser.value("New folder")) / zone.files.name
     browser.press("Start the restore")
-    browser.see("You may close this page")
+    browser.see("You can close this page")
     browser.see(re.compile(r"left[\s\S]*of 96\.2 MiB · .*/s"), ".running")
     page = browser.url()
 
@@ -220,7 +220,7 @@ def test_26_31_a_restore_outlives_its_page_and_a_restart_and_brings_the_importan
     browser.see("The restore was stopped")
     line.quick = math.inf
     browser.press("Restore the rest")
-    browser.see("Your files are back")
+    browser.see("Your files were restored")
     assert all((to / "films" / film.name).read_bytes() == film.read_bytes() for film in films)
 
 
@@ -232,12 +232,12 @@ def test_35_a_wrong_byte_lowers_the_level_until_the_zone_has_repaired_it(zone: Z
     nas.run("backup", photo.parent, "--copies", "2")
     nas.sign_in(browser)
     browser.see("Your files are safe", "h1")
-    browser.see("You said that this is somewhere else: office", "#heading")
+    browser.see("Marked as off-site by you (not verified): office", "#heading")
     browser.press("Recovery", "nav")
-    browser.see("No copy is known to be damaged")
+    browser.see("No damaged copies have been found")
 
     def level() -> int:
-        return int(re.findall(r"level (\d)", browser.run("return document.querySelector('#zone').textContent"))[0])
+        return int(re.findall(r"rating (\d)", browser.run("return document.querySelector('#zone').textContent"))[0])
 
     wait("the best level", lambda: level() == 1)
     for parity in office.rglob("*.zwp"):
@@ -253,7 +253,7 @@ def test_35_a_wrong_byte_lowers_the_level_until_the_zone_has_repaired_it(zone: Z
     browser.see("Replacing a damaged copy · office", ".running")
     wait("a worse level", lambda: level() > 1)
     zone.slow(None)
-    browser.see("No copy is known to be damaged")
+    browser.see("No damaged copies have been found")
     wait("the best level again", lambda: level() == 1)
     nas.run("check", "--read-data")
 
@@ -264,14 +264,14 @@ def test_the_printed_steps_recover_the_zone_and_no_page_has_the_words(zone: Zone
     kit = nas.home / "recovery-kit.html"
     words = re.findall(r"<li><span>\d+</span>(\w+)</li>", kit.read_text())[:24]
     nas.sign_in(browser, "recovery#kit")
-    browser.see("The recovery kit is still on this device")
+    browser.see("The recovery kit is still on this node")
     shown = browser.text()
     kit.unlink()
     browser.see("Make sure that your printed kit works", "#kit")
     nas.run("rollback", "1", "--apply")
     browser.see("zoneward rollback --release", "#rollback")
     browser.press("Print the steps")
-    browser.see("This sheet has no secret")
+    browser.see("This page contains no secrets")
     shown += browser.text() + json.dumps(nas.api("recovery"))
     assert not re.search(r"\W+".join(words[:3]), shown) and str(nas.home) not in shown
 

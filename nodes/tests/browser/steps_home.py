@@ -24,11 +24,11 @@ def test_first_backup_from_home(zone: Zone, browser: Browser) -> None:
     browser.see("Choose a folder", "#heading")
     nas.run("source", "add", zone.write("photos/a.jpg", 1000).parent)
     browser.press("Back up now", "#heading")
-    browser.see("One broken disk would lose important files", "h1")
+    browser.see("If one disk fails, important files will be lost", "h1")
     browser.see("photos", "#sources")
     browser.see("Today", "#figures")
-    browser.press("Risk level", "#heading")
-    browser.see("now", "[aria-current=step]")
+    browser.press("Safety rating", "#heading")
+    browser.see("current", "[aria-current=step]")
 
 
 def test_home_top_and_status_begin_with_the_same_sentences(zone: Zone, browser: Browser) -> None:
@@ -68,7 +68,7 @@ def test_home_top_and_status_begin_with_the_same_sentences(zone: Zone, browser: 
         return len(told) == 4
 
     wait("the same sentences", agree)
-    assert pipe().index("more below") < pipe().index("\ndetails:\n") < pipe().index("to look at:")
+    assert pipe().index("more below") < pipe().index("\ndetails:\n") < pipe().index("to review:")
 
     for page in ("?lang=zh-CN", "safety", f"sources/{nas.api('sources')['items'][0]['id']}", "activity/2"):
         browser.open(nas.url + page)
@@ -81,9 +81,9 @@ def test_a_thing_to_do_is_put_off(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser)
     browser.see("recovery kit", "#to-do")
     browser.click("button[value^=kit-in-home]")
-    browser.see("1 more thing", "#to-do")
+    browser.see("1 more issue", "#to-do")
     browser.see_no("recovery kit", "#to-do")
-    browser.press("1 more thing")
+    browser.press("1 more issue")
     browser.see("recovery kit", "#alarms")
 
 
@@ -128,15 +128,15 @@ def test_a_killed_backup_goes_on(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser, f"activity/{begun}")
     wait("half of the backup", lambda: percent(browser) >= 50)
     nas.kill()
-    browser.see("No answer from this device")
+    browser.see("This node is not responding")
     start()
     nas.up()
-    browser.see_no("No answer from this device")
+    browser.see_no("This node is not responding")
     browser.see("Backing up films")
     within(16, 20, "a killed backup goes on")
     zone.slow(None)
     browser.see("This backup is complete", "h1")
-    browser.see_no("No answer from this device")
+    browser.see_no("This node is not responding")
     if [c["id"] for c in nas.api("checkpoints")["items"]] != [begun]:
         raise Failed("another checkpoint was begun")
 
@@ -158,7 +158,7 @@ def test_a_file_that_cannot_be_read(zone: Zone, browser: Browser) -> None:
     browser.press("All backups")
     browser.see("1 file could not be read", "#past")
     browser.press("Backup of papers")
-    browser.see("This backup left something out", "h1")
+    browser.see("This backup skipped some data", "h1")
     browser.see("closed.txt", "#left-out")
 
 
@@ -169,16 +169,16 @@ def test_a_device_stops_and_returns(zone: Zone, browser: Browser) -> None:
     laptop.run("backup", zone.write("papers/a.txt", "a").parent)
     wait("three voters", lambda: sum(n["voter"] for n in desk.api("nodes")["items"]) == 3)
     nas.sign_in(browser, "safety")
-    browser.see_no("is not heard", "main")
+    browser.see_no("is unreachable", "main")
     browser.see(re.compile("A[12]"), "[aria-current=step]")
     start()
     laptop.kill()
-    browser.see("papers waits: device laptop is not heard", "main")
+    browser.see("papers is waiting: node laptop is unreachable", "main")
     browser.see("A3", "[aria-current=step]")
     within(12, 15, "a device that stops is named")
     start()
     laptop.up()
-    browser.see_no("is not heard", "main")
+    browser.see_no("is unreachable", "main")
     browser.see(re.compile("A[12]"), "[aria-current=step]")
     within(12, 15, "its return is shown")
 
@@ -190,14 +190,14 @@ def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) 
     nas.sign_in(browser)
     browser.see("Nothing is backed up yet", "h1")
     within(9, 1, "Home opens without a target")
-    browser.see(re.compile("Risk level [345] of 7"), "#heading")
-    browser.see_no("existing backups can be restored")
+    browser.see(re.compile("Safety rating [345] of 7"), "#heading")
+    browser.see_no("existing checkpoints can be restored")
     browser.press("Add a target", "#heading")
     browser.arrive("targets/new")
 
     browser.open(nas.url)
     browser.press("Remind me in 7 days", "#heading")
-    browser.see("more things to look at", "#to-do")
+    browser.see("more issues to review", "#to-do")
     browser.see_no("Add a target", "main")
     browser.see("Nothing is backed up yet", "h1")
     # The same page, a week later.
@@ -214,11 +214,11 @@ def test_removing_the_only_source_is_no_good_news(zone: Zone, browser: Browser) 
     nas.run("backup", letters)
     nas.sign_in(browser)
     nas.run("source", "remove", letters)
-    browser.see("Nothing is backed up any more", "h1")
+    browser.see("Nothing is being backed up any more", "h1")
     browser.see("Choose a folder", "#heading")
-    browser.press("Risk level", "#heading")
+    browser.press("Safety rating", "#heading")
     browser.arrive("safety")
-    browser.see("Nothing is backed up any more", "h1")
+    browser.see("Nothing is being backed up any more", "h1")
 
 
 def test_a_backup_waits_for_its_disk(zone: Zone, browser: Browser) -> None:
@@ -227,11 +227,11 @@ def test_a_backup_waits_for_its_disk(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser)
     browser.see("Back up now", "#heading")
     unplugged = zone.target.rename(zone.folder / "unplugged")
-    browser.see("Open the target", "#heading")
+    browser.see("View the target", "#heading")
     nas.api("checkpoints", {})
     browser.open(nas.url + "activity")
     browser.see("A backup is waiting", "h1")
-    browser.see(re.compile(r"first has not answered for \d+ seconds?; the next try is in [1-3] seconds?"), "#now")
+    browser.see(re.compile(r"first has not responded for \d+ seconds?; retrying in [1-3] seconds?"), "#now")
     unplugged.rename(zone.target)
     browser.see("Backup of letters", "#past")
 
@@ -244,8 +244,9 @@ def test_a_failed_command_is_named(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser, "safety")
     browser.see(f"the command before {letters} failed", "#alarms")
     browser.see_no("cannot be read", "main")
+    browser.see_no("cannot read", "main")
     browser.see_no("Restore files", "main")
-    browser.press("Open the source")
+    browser.press("View the source")
     browser.see("A backup command for letters failed", "h1")
 
 
@@ -257,7 +258,7 @@ def test_damage_that_was_healed_has_a_row(zone: Zone, browser: Browser) -> None:
     max(office.rglob("*.zws"), key=lambda file: file.stat().st_size).unlink()
     nas.run("check", codes=(5,))
     nas.sign_in(browser, "activity")
-    browser.see(re.compile(r"Damage on office\s+1 copy made again\s+Repaired"), "#past")
+    browser.see(re.compile(r"Damage on office\s+1 copy recreated\s+Repaired"), "#past")
 
 
 def test_a_deleted_file_is_found_beside_a_present_one(zone: Zone, browser: Browser) -> None:
@@ -268,8 +269,8 @@ def test_a_deleted_file_is_found_beside_a_present_one(zone: Zone, browser: Brows
     gone.unlink()
     nas.run("backup")
     nas.sign_in(browser)
-    browser.fill("Find a file in all backups", "star")
-    browser.press("Find", "#find")
+    browser.fill("Search all", "star")
+    browser.press("Search", "#find")
     browser.see("starling.txt", "main table")
     browser.see("star.txt", "tr.gone")
 
@@ -294,7 +295,7 @@ def test_one_button_pauses_a_backup(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser)
     browser.press("Back up now", "#heading")
     browser.press("Pause transfers for 3 hours", "#running")
-    browser.see("go on by themselves", "#running")
+    browser.see("resume automatically", "#running")
     browser.see("Waiting to back up", "#running")
     assert list(looks.faults(browser, short=True)) == []
     nas.run("schedule", "limit", "--clear")
@@ -315,5 +316,5 @@ def test_a_backup_names_no_removed_source_by_its_id(zone: Zone, browser: Browser
     nas.run("backup", codes=(3, 4))
     nas.run("source", "remove", gone.parent)
     nas.sign_in(browser, "activity/1")
-    browser.see("A removed source was left out")
+    browser.see("A removed source was skipped")
     assert not re.search(r"\b[0-9a-f]{8,}\b", browser.text().replace(zone.folder.name, ""))

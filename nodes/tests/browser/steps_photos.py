@@ -2,6 +2,7 @@
 
 import base64
 import io
+import re
 import subprocess
 from pathlib import Path
 
@@ -92,7 +93,7 @@ def test_a_deleted_photo_is_found_by_its_look_on_a_phone(zone: Zone, browser: Br
     see_photo(browser, ".tiles img", landscape(0))
     browser.press("Newest")
     browser.press("Show deleted files")
-    browser.press("Show the others too")
+    browser.press("Show other files too")
     see_photo(browser, ".tiles li:has(strong) img", landscape(2))
 
     # The next page joins the grid, and the viewer passes its border.
@@ -104,18 +105,18 @@ def test_a_deleted_photo_is_found_by_its_look_on_a_phone(zone: Zone, browser: Br
     browser.press("Close")
 
     browser.press("Only deleted files")
-    browser.see("Only the files that were deleted")
+    browser.see("only files that were deleted")
     assert [name.strip() for name in browser.texts(".tiles a")] == ["IMG_0002.JPG", "IMG_0120.JPG"]
     browser.press("IMG_0002.JPG")
     for start, end, number in ((300, 60, 120), (60, 300, 2), (300, 60, 120)):
         swipe(browser, start, end)
         see_photo(browser, "#viewer .whole", landscape(number))
-    browser.press("Get it back")
-    browser.press("Put back")
+    browser.press("Restore options")
+    browser.press("Restore in place")
     wait("the photo", lambda: files[120].exists() and files[120].read_bytes() == photos[120])
     browser.open(f"{nas.url}files?at={files[0].parent}&deleted=only")
     browser.click(".tiles input")
-    browser.press("Restore what is ticked")
+    browser.press("Restore selected")
     browser.see("IMG_0002.JPG")
     assert "on=1" in browser.url()
     assert not any(b"JFIF\0" in file.read_bytes() for file in nas.home.rglob("*") if file.is_file())
@@ -148,17 +149,17 @@ def test_each_format_has_its_picture_and_a_bad_one_its_reason(zone: Zone, browse
     wait("a sign in the place of the picture", lambda: browser.run(has_sign))
     browser.press("torn.pdf")
     browser.see("cannot be shown", "#viewer")
-    browser.press("Get it back")
-    browser.see("it ended with exit code")
+    browser.press("Restore options")
+    browser.see("it exited with code")
 
     nas.stop()
     nas.environment["PATH"] = str(zone.logs)
     nas.up()
     browser.open(f"{nas.url}files?at={folder}")
-    browser.see("need these packages on this device: heif-thumbnailer, poppler-utils")
+    browser.see("require these packages on this node: heif-thumbnailer, poppler-utils")
     assert len(browser.texts(".tiles .icon")) == 3
     browser.open(f"{nas.url}files/preview?of={folder}/a.PDF")
-    browser.see("lacks pdftoppm, from the package poppler-utils")
+    browser.see(re.compile(r"[Pp]dftoppm \(package poppler-utils\) is not installed"))
 
 
 def test_upright_photos_and_long_films_of_a_phone_stand_upright(zone: Zone, browser: Browser) -> None:

@@ -48,9 +48,9 @@ def test_31_the_important_source_is_readable_before_the_other_ends(zone: Zone, b
 
     browser.open(link)
     browser.press("Sign in", "main")
-    browser.see(re.compile(r"papers\s+Priority 17.*\s+Readable now\s+.*films\s+Priority 5.*\s+Being restored"), "table")
+    browser.see(re.compile(r"papers\s+Priority 17.*\s+Ready to use\s+.*films\s+Priority 5.*\s+Being restored"), "table")
     assert will.read_bytes() == stored[will] and recover.process.poll() is None
-    browser.see("1 of 2 sources back", "h1")
+    browser.see("1 of 2 sources restored", "h1")
 
     browser.forget_cookies()
     browser.open(link)
@@ -65,10 +65,10 @@ def test_31_the_important_source_is_readable_before_the_other_ends(zone: Zone, b
     browser.see_no(figures, ".running")
 
     line.quick = math.inf
-    browser.see("Your files are back", "h1")
-    assert "the zone works as before" in recover.end()
+    browser.see("Your files were restored", "h1")
+    assert "the zone is working normally again" in recover.end()
     assert film.read_bytes() == stored[film]
 
     # An address that cannot be served costs only the page.
     again = ("recover", *place, "--to", zone.folder / "back", "--only", will, "--api", "nowhere")
-    assert "goes on without its page" in OnTerminal(other, *again).end()
+    assert "continues without its progress page" in OnTerminal(other, *again).end()

@@ -139,7 +139,7 @@ fn one(outcome: Option<Outcome>) -> BackupDetails {
     let refused = RefusedView {
         source: "2".into(),
         result_code: 1401,
-        why: t!("{path} held {held} entries and is empty now", path = "/srv/music", held = 4100),
+        why: t!("{path} previously had {held} entries, but is now empty", path = "/srv/music", held = 4100),
     };
     let checkpoint = CheckpointView {
         id: "1".into(),

@@ -82,7 +82,7 @@ pub fn all() -> Vec<Example> {
                 wish(
                     "postgres://cloud",
                     t!(
-                        "load {name} into its server, which runs any code that the backup holds",
+                        "load {name} into its server, which will run any code that the backup contains",
                         name = "postgres://cloud"
                     ),
                     &[("--from", "docker://cloud_db_1")],

@@ -14,7 +14,7 @@ use crate::Example;
 use crate::tests::{NOW_MS, hours_ago, views};
 
 pub fn command_failed() -> Text {
-    let why = t!("it ended with exit code {code}", code = 1);
+    let why = t!("it exited with code {code}", code = 1);
     t!("the command {what:t} {path} failed: {why}", what = "before", path = "/srv/photos")
 }
 

@@ -56,7 +56,7 @@ pub fn examples() -> Vec<Example> {
         ("restore-new-good", |v| new::page(v, &preview(), None)),
         ("restore-new-member", |v| new::page(v, &preview(), None)),
         ("restore-new-bad", |v| {
-            let problem = Problem::value("/to", "the folder must be new, and this name is taken");
+            let problem = Problem::value("/to", "the folder must be new, but this name already exists");
             new::page(v, &PreviewView { free_bytes: Some(8 << 30), ..preview() }, Some(&problem))
         }),
         ("restore-waiting", |v| {
@@ -91,7 +91,7 @@ pub fn examples() -> Vec<Example> {
         }),
         ("restore-stopped", |v| page(v, &restore("stopped"))),
         ("restore-bad", |v| {
-            let failed = |n| FailedPath { path: format!("2026/IMG_{n}.jpg"), why: "no copy of it is stored".into() };
+            let failed = |n| FailedPath { path: format!("2026/IMG_{n}.jpg"), why: "it has no stored copy".into() };
             let failed_paths = (4410..4413).map(failed).collect();
             page(v, &RestoreView { files: 4_809, failed: 3, damaged: 3, failed_paths, ..restore("incomplete") })
         }),

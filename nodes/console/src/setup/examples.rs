@@ -137,7 +137,7 @@ fn mirrored() -> Setup {
     all.sources[1].mirrors = vec![
         folder("nas", FolderState::Live, None),
         folder("attic", FolderState::Apart, None),
-        folder("laptop", FolderState::Behind, Some(t!("{name} does not answer", name = "laptop"))),
+        folder("laptop", FolderState::Behind, Some(t!("{name} does not respond", name = "laptop"))),
     ];
     let (from, to, how) = ("attic".into(), "nas".into(), "takeover".into());
     all.sources[1].moves = vec![MoveView { source, at: hours_ago(30.0), at_ms: 0, from, to, how, seq: 80 }];
@@ -177,7 +177,7 @@ fn bad() -> Setup {
     all.sources[1] = made::refused(
         all.sources[1].clone(),
         1401,
-        t!("{path} held {held} entries and is empty now", path = "/srv/photos", held = 221190),
+        t!("{path} previously had {held} entries, but is now empty", path = "/srv/photos", held = 221190),
     );
     let why = Text::of(TargetError::Unplugged {
         op: Op::OpenTarget,
@@ -239,7 +239,7 @@ fn failed(typed: &str, pointer: &str, detail: &'static str) -> FormRetry {
 
 fn refused_token() -> Text {
     let what = "zoneward://nas.example.org:7450/".into();
-    Text::of(TargetError::Auth { op: Op::OpenTarget, what, reason: "the token is not known, or is over".into() })
+    Text::of(TargetError::Auth { op: Op::OpenTarget, what, reason: "the token is unknown or has expired".into() })
 }
 
 /// A test that has come to this step.

@@ -82,41 +82,43 @@ fn each_row_names_its_computer() {
 
 #[test]
 fn no_backup_is_offered_while_none_can_be_made() {
-    says("safety-bad", &["another trouble hinders it", "Open the target"], &["Back up now", "zoneward backup"]);
-    says("home-bad", &["Open the target"], &["Back up now"]);
+    says("safety-bad", &["problem that blocks backups", "View the target"], &["Back up now", "zoneward backup"]);
+    says("home-bad", &["View the target"], &["Back up now"]);
 }
 
 #[test]
 fn home_tells_the_cause_then_its_effect_then_advice_and_each_once() {
     let text = text("home-nas-bad", Lang::En);
     let told =
-        ["Some backups cannot be restored now", "nas is off", "while target usb does not answer", "another disk"];
+        ["Some backups cannot be restored now", "nas is off", "while target usb is unreachable", "another disk"];
     assert!(told.iter().all(|words| text.matches(words).count() == 1), "{text}");
     assert!(told.is_sorted_by_key(|words| text.find(words)), "{text}");
 }
 
 #[test]
 fn nothing_is_called_set_up_while_nobody_is_warned() {
-    says("setup-untold", &["Nobody is warned", "Set up warnings"], &["Everything is set up"]);
-    says("assistant-untold", &["Nobody is warned"], &[]);
+    says("setup-untold", &["No one is notified"], &["Everything is set up"]);
+    // The button, and the entry that the page always has.
+    assert_eq!(text("setup-untold", Lang::En).matches("Set up alerts").count(), 2);
+    says("assistant-untold", &["No one is notified"], &[]);
 }
 
 #[test]
 fn a_failed_command_is_not_called_an_unreadable_source() {
-    says("home-command-bad", &["command before /srv/photos failed", "Open the source"], &["be read", "Restore files"]);
+    says("home-command-bad", &["command before /srv/photos failed", "View the source"], &["be read", "cannot read", "Restore files"]);
     says("source-command-bad", &["A backup command for photos failed"], &["be read"]);
 }
 
 #[test]
 fn a_waiting_backup_says_for_how_long_and_when_the_next_try_is() {
-    let line = "bucket has not answered for 4 minutes; the next try is in 30 seconds.";
+    let line = "bucket has not responded for 4 minutes; retrying in 30 seconds.";
     says("activity-bad", &["A backup is waiting", line], &[]);
     assert!(text("activity-bad", Lang::Zh).contains("bucket 已有 4 分钟没有响应，30 秒后重试。"));
 }
 
 #[test]
 fn home_without_a_source_or_a_target_says_so_once() {
-    says("home-no-sources", &["Nothing is backed up any more", "Choose a folder"], &["safe", "None overdue"]);
+    says("home-no-sources", &["Nothing is being backed up any more", "Choose a folder"], &["safe", "None overdue"]);
     assert_eq!(text("home-no-target", Lang::En).matches("Add a target").count(), 1);
     says("home-no-target", &["Remind me in 7 days"], &["Back up now"]);
 }
@@ -124,26 +126,26 @@ fn home_without_a_source_or_a_target_says_so_once() {
 #[test]
 fn a_place_on_trust_is_named_at_any_level() {
     for name in ["home-busy", "home-command-bad"] {
-        says(name, &["You said that this is somewhere else: usb."], &[]);
+        says(name, &["Marked as off-site by you (not verified): usb."], &[]);
     }
-    says("home-good", &[], &["on your word"]);
+    says("home-good", &[], &["Marked as off-site"]);
 }
 
 #[test]
 fn a_target_that_failed_its_test_is_not_called_healthy() {
-    says("target-test-bad", &["usb failed its last test", "Nothing can be written to it"], &["takes backups"]);
-    says("target-good", &["cloud takes backups"], &["failed"]);
+    says("target-test-bad", &["usb failed its last test", "Could not write to the target"], &["ready for backups"]);
+    says("target-good", &["cloud is ready for backups"], &["failed"]);
 }
 
 #[test]
 fn a_store_that_lacks_a_disk_is_not_called_set_up() {
-    says("setup-store-bad", &["store needs a look"], &["Everything is set up"]);
+    says("setup-store-bad", &["store needs attention"], &["Everything is set up"]);
 }
 
 #[test]
 fn a_recovery_of_chosen_files_does_not_say_that_all_are_back() {
-    let all = ["Only the chosen files are back", "Partly back"];
-    says("recovering-part", &all, &["Your files are back", "Readable now"]);
+    let all = ["Only the selected files were restored", "Partly restored"];
+    says("recovering-part", &all, &["Your files were restored", "Ready to use"]);
 }
 
 #[test]
