@@ -26,7 +26,7 @@ fn a_file_alone_comes_from_the_newest_backup_that_has_it_and_a_backups_name_stay
     b.expect(0, &["restore", "docs/Tax-2026.ods", "-n"]);
     b.expect(0, &["restore", &b.arg("docs/Tax-2026.ods"), "--to", "out"]);
     assert!(read("out/Tax-2026.ods") == "the second" && !b.path("docs/Tax-2026.ods").exists());
-    b.says(0, &["restore", "docs/Tax-2026.ods"], "the newest backup that has it is 2");
+    b.says(0, &["restore", "docs/Tax-2026.ods"], "the newest checkpoint that contains it is 2");
     assert_eq!(read("docs/Tax-2026.ods"), "the second");
 
     b.write("docs/notes", "today's work");
@@ -53,13 +53,13 @@ fn a_terminal_gets_one_row_for_each_file_and_a_wider_search_and_a_pipe_neither()
             .collect::<Vec<_>>()
     };
     for (pattern, lead) in
-        [("Tax*", ""), ("tax-2026.ODS", "in another case"), ("tax", "contain it"), ("ax*26", "contain it")]
+        [("Tax*", ""), ("tax-2026.ODS", "if case is ignored"), ("tax", "These contain"), ("ax*26", "These contain")]
     {
         let (code, shown) = Terminal::run(b.command(&["find", pattern]));
         let [row] = &rows(&shown)[..] else { panic!("{shown}") };
         assert!(code == Some(0) && shown.contains(lead) && shown.contains("zoneward restore /"), "{shown}");
         assert!(
-            row.trim_start().starts_with("2 ") && row.contains("10 B") && row.contains("not in later backups"),
+            row.trim_start().starts_with("2 ") && row.contains("10 B") && row.contains("not in later checkpoints"),
             "{row}"
         );
     }

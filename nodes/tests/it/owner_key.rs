@@ -58,7 +58,7 @@ fn a_key_file_that_is_lost_or_damaged_costs_nothing_and_is_put_right() {
             // Both have the same wrong bit.
             fs::write(folder.join(two[1]), &bit).unwrap();
             let (code, all) = recover(&b, &words, "home-bit", &["--target", "target"]);
-            assert!(code == 0 && all.contains("one bit"), "{all}");
+            assert!(code == 0 && all.contains("corrected a single-bit error"), "{all}");
         }
         // The next backup of the living zone puts both right.
         b.write("src/a", format!("{i}"));
@@ -70,7 +70,7 @@ fn a_key_file_that_is_lost_or_damaged_costs_nothing_and_is_put_right() {
     // Right words are not called wrong: what was tried is shown.
     FILES.iter().for_each(|file| fs::write(folder.join(file), &strange).unwrap());
     let (code, all) = recover(&b, &words, "no", &["--target", "target"]);
-    assert!(code == 12 && all.contains("1 sealed key tried") && all.contains("fingerprints there"), "{all}");
+    assert!(code == 12 && all.contains("tried 1 key file") && all.contains("fingerprints on the target"), "{all}");
     FILES.iter().for_each(|file| fs::write(folder.join(file), b"{}").unwrap());
     let (code, all) = recover(&b, &words, "no", &["--target", "target"]);
     assert!(code == 1 && all.contains("ZW-1615") && all.contains("third sheet"), "{all}");
@@ -119,7 +119,7 @@ fn without_any_key_file_the_third_sheet_and_the_words_bring_the_zone_back() {
     let (code, all) = recover(&b, &words, "no", &["--target", "target"]);
     assert!(code == 1 && all.contains("ZW-1615"), "{all}");
     let (code, all) = recover(&b, PASSPHRASE, "no", &["--target", "target", "--key", "sheet"]);
-    assert!(code == 12 && all.contains("24 words"), "{all}");
+    assert!(code == 12 && all.contains("only with the 24 recovery words"), "{all}");
     let (code, all) = recover(&b, &words, "new", &["--target", "target", "--key", "sheet"]);
     assert_eq!(code, 0, "{all}");
     // From now on the words alone are enough again.
@@ -187,7 +187,7 @@ fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     assert!(code == 0 && all.contains("was replaced"), "{all}");
     // That has its price.
     b.expect(0, &["backup", "--full"]);
-    b.says(0, &["key", "show-recovery"], "the old words still open the old key");
+    b.says(0, &["key", "show-recovery"], "the old recovery words still unlock the old key");
     assert_eq!(recover(&b, &words, "old", &["--target", url, "--credentials-file", "credentials"]).0, 0);
 }
 

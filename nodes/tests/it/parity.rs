@@ -49,7 +49,7 @@ fn damage_is_repaired_written_anew_and_told() {
     let (b, sector) = stored(15);
     let right = fs::read(&sector).unwrap();
     rot_at(&sector, right.len() as u64 - 9000);
-    b.says(0, &["restore", "latest", "--to", "out"], "its parity has mended");
+    b.says(0, &["restore", "latest", "--to", "out"], "repaired from parity");
     assert_same(&b.path("src"), &b.restored("out"));
     assert!(fs::read(&sector).unwrap() == right && suspects(&b));
 
@@ -62,7 +62,7 @@ fn damage_is_repaired_written_anew_and_told() {
     ];
     for harm in harms {
         harm();
-        b.says(5, &["check", "--read-data"], "written anew");
+        b.says(5, &["check", "--read-data"], "rewritten");
         assert!(fs::read(&sector).unwrap() == right);
         b.expect(0, &["check", "--read-data"]);
     }
@@ -146,9 +146,9 @@ fn a_full_disk_is_repaired_in_each_read_and_written_anew_when_it_has_space() {
     let filler = disk.path().join("filler");
     assert!(std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(&filler).unwrap()).is_err());
     b.restores("out", &[]);
-    b.says(5, &["check", "--read-data"], "not written anew yet");
+    b.says(5, &["check", "--read-data"], "not been rewritten yet");
     fs::remove_file(filler).unwrap();
-    b.says(5, &["check", "--read-data"], "and written anew");
+    b.says(5, &["check", "--read-data"], "and rewritten");
     assert!(fs::read(&sector).unwrap() == right);
     assert!(sector_files(&b.path("target")).iter().all(|sector| parity_of(sector).exists()));
 }
@@ -162,7 +162,7 @@ fn a_recovery_and_the_rescue_script_repair_in_memory() {
     sector_files(&b.path("target")).iter().filter(|it| **it != sector).for_each(|system| rot_at(system, 100));
     let before = sector_files(&b.path("target")).iter().map(|it| fs::read(it).unwrap()).collect::<Vec<_>>();
     let recover = ["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--to", "out"];
-    b.says(0, &recover, "its parity has mended");
+    b.says(0, &recover, "repaired from parity");
     assert_same(&b.path("src"), &b.restored("out"));
     if b.rescue("target", "rescued") {
         assert_same(&b.path("src"), &b.restored("rescued"));
@@ -180,7 +180,7 @@ fn without_its_list_one_command_gives_back_each_file_that_is_whole() {
     for command in [&["restore", "latest", "--to", "none"][..], &["check", "--read-data"]] {
         b.says(5, command, "zoneward sector salvage --to DIR");
     }
-    b.says(5, &["sector", "salvage", "--to", "out"], "a part of it is destroyed");
+    b.says(5, &["sector", "salvage", "--to", "out"], "part of it is irreparably damaged");
     let back = files_below(&b.restored("out"));
     assert!(
         back.iter().all(|it| fs::read(it).unwrap() == fs::read(b.path("src").join(it.file_name().unwrap())).unwrap())
@@ -200,7 +200,7 @@ fn a_salvage_takes_from_the_last_readable_list_what_only_a_list_knows() {
     let sector = largest_sector(&b.path("target"));
     crate::support::flip_at(&sector, len_of(&sector) - 9000);
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
-    b.says(5, &["sector", "salvage", "--to", "out"], "come from backup 2");
+    b.says(5, &["sector", "salvage", "--to", "out"], "taken from checkpoint 2");
     for name in ["0.jpg", "twin.jpg", "1.jpg", "10.jpg"] {
         assert!(
             fs::read(b.restored("out").join(name)).unwrap() == fs::read(b.path("src").join(name)).unwrap(),
@@ -221,8 +221,8 @@ fn a_salvage_finds_the_files_of_a_backup_whose_system_data_is_destroyed() {
     crate::support::set_mode(b.path("words"), 0o600);
     let anew = |args: &[&'static str]| [&["--home", "new", "--passphrase-file", "words"], args].concat();
     b.run(&anew(&["recover", "--target", "target", "--state-only"]));
-    b.says(5, &["--home", "new", "sector", "salvage", "--to", "closed"], "They open only for the owner");
-    b.says(5, &anew(&["sector", "salvage", "--to", "out"]), "the record of a newer backup is destroyed");
+    b.says(5, &["--home", "new", "sector", "salvage", "--to", "closed"], "Only the owner can decrypt them");
+    b.says(5, &anew(&["sector", "salvage", "--to", "out"]), "the record of a newer checkpoint is destroyed");
     assert_eq!(files_below(&b.restored("out")).len(), 9);
 }
 
@@ -240,7 +240,7 @@ fn a_salvage_keeps_folders_and_links_and_puts_the_changes_of_later_lists_on_top(
     b.expect(0, &["backup"]);
     crate::support::flip_at(&sector, len_of(&sector) - 9000);
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
-    b.says(5, &["sector", "salvage", "--to", "out"], "come on top");
+    b.says(5, &["sector", "salvage", "--to", "out"], "applied on top");
     for name in ["0/twin.jpg", "0/link", "1.jpg"] {
         assert!(
             fs::read(b.restored("out").join(name)).unwrap() == fs::read(b.path("src").join(name)).unwrap(),
@@ -284,7 +284,7 @@ fn salvage_to(to: &str) -> [&str; 10] {
 fn a_salvage_reads_a_sector_without_its_end_and_names_one_without_its_header() {
     let (b, sector) = only_a_sector(40);
     let has_early_files = |to: &str| {
-        b.says(5, &salvage_to(to), "the time of its sector is destroyed");
+        b.says(5, &salvage_to(to), "the timestamp of its sector is destroyed");
         let back = files_below(&b.restored(to));
         let is_right =
             |it: &PathBuf| fs::read(it).unwrap() == fs::read(b.path("src").join(it.file_name().unwrap())).unwrap();
@@ -295,7 +295,7 @@ fn a_salvage_reads_a_sector_without_its_end_and_names_one_without_its_header() {
     cut(&sector, 500_000);
     has_early_files("cut");
     overwrite(&sector, 0, &[0; 9000]);
-    b.says(5, &salvage_to("headless"), "cannot be opened, so nothing tells what it held");
+    b.says(5, &salvage_to("headless"), "cannot be opened, so its contents are unknown");
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_daemon_and_a_target_server_repair_by_themselves() {
         .unwrap();
     let right = fs::read(&sector).unwrap();
     cut(&sector, 3000);
-    b.says(5, &["check", "--read-data"], "mended from its parity");
+    b.says(5, &["check", "--read-data"], "repaired from its parity");
     b.restores("out", &[]);
     assert!(suspects(&b));
     until("the server has written it anew", || (fs::read(&sector).unwrap() == right).then_some(()));

@@ -88,15 +88,15 @@ fn a_part_is_restored_says_so_and_deletes_nothing() {
     let b = with_films();
     store_one_part(&b);
     assert!(has_issue(&b, "backup-in-parts"));
-    b.says(0, &["checkpoints"], "part 1, without 12");
-    b.says(0, &["restore", "latest", "--to", "out"], "it lacks 6 files");
+    b.says(0, &["checkpoints"], "part 1, 12");
+    b.says(0, &["restore", "latest", "--to", "out"], "it is missing 6 files");
     assert_eq!(names(&b.restored("out")), ["film-0", "film-1", "letter"]);
     if b.rescue("target", "rescued") {
         assert_eq!(names(&b.restored("rescued")), ["film-0", "film-1", "letter"]);
     }
     for args in [&["restore", "latest", "src", "--in-place", "--delete"][..], &["rollback", "latest", "--apply"]] {
         let done = b.run(args);
-        assert!(!done.status.success() && text(&done).contains("only a part"), "{}", text(&done));
+        assert!(!done.status.success() && text(&done).contains("contains only part of"), "{}", text(&done));
     }
     // A whole source beside it goes back.
     b.write("other/note", "old");
@@ -160,7 +160,7 @@ fn the_export_of_a_part_is_incomplete() {
     store_one_part(&b);
     b.expect(0, &["user", "add", "ann", "--source", "src"]);
     b.expect(0, &["user", "key", "ann", "--kit", "ann.html"]);
-    b.says(3, &["user", "export", "ann", "--to", "export"], "it lacks 6 files");
+    b.says(3, &["user", "export", "ann", "--to", "export"], "it is missing 6 files");
 }
 
 #[ignore = "slow"]
@@ -171,7 +171,7 @@ fn the_recovery_of_a_part_does_not_say_that_all_is_back() {
     b.write("words", b.words());
     fs::remove_dir_all(b.path("zone")).unwrap();
     let recover = ["--passphrase-file", "words", "recover", "--target", "target", "--to", "out"];
-    assert!(!b.says(0, &recover, "it lacks 6 files").contains("all files are back"));
+    assert!(!b.says(0, &recover, "it is missing 6 files").contains("all files are restored"));
 }
 
 #[ignore = "slow"]

@@ -132,7 +132,7 @@ fn block_hashes_do_not_take_the_last_space_of_the_home_and_a_backup_says_so() {
     let Some(disk) = Disk::small(&b.path("zone/blocks"), "8m") else { return };
     b.expect(0, &["backup", "src"]);
     fs::File::options().write(true).open(b.path("src/disk.img")).unwrap().write_all_at(b"news", 1 << 20).unwrap();
-    b.says(0, &["backup"], "cannot keep their block hashes: No space left");
+    b.says(0, &["backup"], "block hashes cannot be saved in the state directory: No space left");
     assert_eq!(files_below(disk.path()).len(), 0);
 }
 

@@ -82,12 +82,12 @@ fn ls_cat_and_diff_take_a_path_after_the_checkpoint() {
         (1, "ls 1:30", "1:30"),
         (1, "ls 2026-12-18T01:15:00:/src", "2026-12-18T01:15:00"),
         (1, "ls src/docs f", "latest:src/docs"),
-        (1, "diff 1:src/a 2:src/none", "backup 2 holds no"),
-        (4, "restore 1:src --to .", "whoever holds the target"),
-        (2, "ls 1:", "no path follows"),
+        (1, "diff 1:src/a 2:src/none", "checkpoint 2 does not contain"),
+        (4, "restore 1:src --to .", "anyone with access to"),
+        (2, "ls 1:", "a path is missing"),
         (2, "cat 1", "needs the path"),
-        (2, "cat 1:src a/f", "no further path"),
-        (2, "restore 1:src src/a --to out", "no further path"),
+        (2, "cat 1:src a/f", "cannot be followed by another path"),
+        (2, "restore 1:src src/a --to out", "cannot be followed by another path"),
     ] {
         let said = b.expect(code, &line.split(' ').collect::<Vec<_>>());
         assert!(said.contains(part), "{line}: {said}");

@@ -84,9 +84,9 @@ fn a_source_behind_a_link_that_a_restore_made_stays_as_it_is() {
     b.expect(0, &["source", "remove", &b.arg("src")]);
     b.expect(0, &["backup", "src/x/deep"]);
     b.expect(0, &["restore", "1", "--in-place"]);
-    b.says(3, &["restore", "latest", "--in-place"], "a restore made the link");
+    b.says(3, &["restore", "latest", "--in-place"], "was created by a restore");
     let said = text(&b.run(&["rollback", "latest", "--apply"]));
-    assert!(said.contains("a restore made the link"), "{said}");
+    assert!(said.contains("was created by a restore"), "{said}");
     assert_untouched(&b);
 }
 
@@ -129,7 +129,7 @@ fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers(
 
     for args in [&["restore", "latest", "--to", "out", "-n"][..], &["restore", "latest", "--to", "out"]] {
         let said = ended_with(0, &on("new", args));
-        assert!(said.contains("no user cat; its files go to root") && said.contains("db has the number 121"), "{said}");
+        assert!(said.contains("no user cat; its files are assigned to root") && said.contains("db has the id 121"), "{said}");
         assert!(!said.contains("user ann"), "{said}");
     }
     assert_eq!((owners(&b.restored("out")), group(&b.restored("out"))), ([7002, 0, 120], 7060));
@@ -175,7 +175,7 @@ fn a_restore_to_an_open_folder_opens_nothing_that_a_closed_parent_protected() {
     let modes =
         |names: &[&str]| Vec::from_iter(names.iter().map(|name| b.path(name).metadata().unwrap().mode() & 0o777));
 
-    b.says(0, &["restore", "latest:ann/docs", "--to", "new"], "closed to other users");
+    b.says(0, &["restore", "latest:ann/docs", "--to", "new"], "inaccessible to other users");
     assert_eq!(modes(&["new", "new/top", "new/sub"]), [0o700, 0o644, 0o755]);
     b.expect(0, &["restore", "latest:ann/docs", "--to", "there"]);
     assert_eq!(modes(&["there", "there/top", "there/sub", "there/twin"]), [0o755, 0o600, 0o700, 0o600]);
@@ -217,7 +217,7 @@ fn after_sudo_a_new_folder_is_the_callers_if_the_files_are_and_else_it_is_named(
 #[track_caller]
 fn follow_help(b: &Bench, args: &[&OsStr]) -> String {
     let said = exits(1, b.command(&[]).args(args));
-    let line = said.split_once("to get it from there: ").unwrap_or_else(|| panic!("{said}")).1;
+    let line = said.split_once("to restore it from there: ").unwrap_or_else(|| panic!("{said}")).1;
     let mut shell = Command::new("bash");
     shell.arg("-c").arg(format!(r#"zoneward() {{ "$0" "$@"; }}; {line}"#)).arg(program());
     exits(0, &mut like(&b.command(&[]), shell))
@@ -350,7 +350,7 @@ fn a_restored_link_is_not_followed_when_it_is_named_as_the_place() {
     b.expect(0, &["restore", &format!("1:{}", b.arg("src")), "--to", "mirror"]);
     for to in ["mirror/d", "mirror/d/"] {
         let done = b.run(&["restore", &format!("2:{}", b.arg("src/d")), "--to", to, "--overwrite", "always"]);
-        assert!(crate::support::text(&done).contains("an earlier restore made the link") && !done.status.success());
+        assert!(crate::support::text(&done).contains("an earlier restore created the symlink") && !done.status.success());
     }
     assert_eq!(fs::read_to_string(b.path("outside/f")).unwrap(), "precious");
 }

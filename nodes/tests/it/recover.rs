@@ -79,12 +79,12 @@ fn settings_and_targets_from_after_the_last_backup_come_back_and_a_burnt_target_
     owner.b.expect(0, &["schedule", "set", "weekly", "--cron", "0 3 * * 0"]);
     owner.b.expect(0, &["target", "add", "three", "--name", "three"]);
     owner.b.expect(0, &["source", "set", "src", "--before", "touch ran"]);
-    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+    assert!(!owner.b.expect(0, &["status"]).contains("not stored on any target yet"));
     owner.lose();
     owner.away("three");
 
     let said = owner.recover(0, &["--target", "two", "--in-place"]);
-    assert!(said.contains("target remove three") && !said.contains("as before"), "{said}");
+    assert!(said.contains("target remove three") && !said.contains("working normally again"), "{said}");
     owner.b.says(0, &["schedule", "ls"], "weekly");
     owner.b.says(2, &["recover", "--rest", "three"], "zoneward target remove three --lose-copies");
     owner.b.says(2, &["recover", "--give-up", "four"], "ZW-1610");
@@ -102,18 +102,18 @@ fn settings_that_no_target_could_take_are_named_until_the_next_backup() {
     ["one", "two"].iter().for_each(|target| owner.away(target));
     owner.b.expect(0, &["schedule", "set", "weekly", "--cron", "0 3 * * 0"]);
     ["one", "two"].iter().for_each(|target| owner.back(target));
-    owner.b.says(0, &["status"], "settings are on no target yet");
+    owner.b.says(0, &["status"], "settings are not stored on any target yet");
     owner.b.expect(0, &["backup"]);
-    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+    assert!(!owner.b.expect(0, &["status"]).contains("not stored on any target yet"));
 }
 
 #[test]
 fn a_setting_of_the_console_is_named_before_a_daemon_has_noted_it() {
     let owner = Owner::new();
     owner.b.write("zone/secrets/console.json", br#"{"all":[],"password":"a hash"}"#);
-    owner.b.says(0, &["status"], "settings are on no target yet");
+    owner.b.says(0, &["status"], "settings are not stored on any target yet");
     owner.b.expect(0, &["backup"]);
-    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+    assert!(!owner.b.expect(0, &["status"]).contains("not stored on any target yet"));
 }
 
 #[ignore = "slow"]
@@ -126,19 +126,22 @@ fn a_passphrase_is_asked_for_only_where_one_opens_the_keys() {
         command.env_remove("ZONEWARD_PASSPHRASE");
         command
     };
-    let question = |b: &Bench, args: &[&str]| Terminal::start(unanswered(b, args)).between("24 words", ":");
+    let asks = |b: &Bench, args: &[&str], prompt: &str| {
+        assert_eq!(Terminal::start(unanswered(b, args)).between(prompt, ":"), "");
+    };
+    let (words_only, either) = ("24 words of the recovery kit", "24 recovery words, or passphrase");
     let recover = ["recover", "--target", "one", "--state-only"];
-    assert_eq!(question(&o.b, &recover), " of the recovery kit");
-    assert_eq!(question(&o.b, &[&recover[..], &["--key", "zone/owner-key.json"]].concat()), ", or passphrase");
-    assert_eq!(question(&open, &recover), ", or passphrase");
-    assert!(text(&unanswered(&o.b, &recover).output().unwrap()).contains("the 24 words are needed"));
+    asks(&o.b, &recover, words_only);
+    asks(&o.b, &[&recover[..], &["--key", "zone/owner-key.json"]].concat(), either);
+    asks(&open, &recover, either);
+    assert!(text(&unanswered(&o.b, &recover).output().unwrap()).contains("the 24 recovery words are required"));
 
     let of_target = pointer(&o.b.path("one")).with_file_name("owner-key.json");
     let said = o.b.expect(12, &[&["--home", "new"], &recover[..], &["--key", of_target.to_str().unwrap()]].concat());
-    assert!(said.contains("give the 24 words") && !said.contains("typing mistake"), "{said}");
+    assert!(said.contains("enter the 24 recovery words") && !said.contains("typo"), "{said}");
 
     o.recover(0, &["--home", "new", "--target", "one", "--state-only"]);
-    assert_eq!(question(&o.b, &["key", "passphrase"]), " of the recovery kit");
+    asks(&o.b, &["key", "passphrase"], words_only);
 }
 
 #[ignore = "slow"]
@@ -152,7 +155,7 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     // Wrong words open nothing and leave nothing.
     let (code, all) = o.run_with(PASSPHRASE, &["recover", "--target", "one", "--to", "out"]);
     assert_eq!(code, 12, "{all}");
-    assert!(all.contains("under the 24 words only") && !all.contains("typing mistake"), "{all}");
+    assert!(all.contains("only with the 24 recovery words") && !all.contains("typo"), "{all}");
     assert!(!o.b.path("zone/zone.redb").exists());
     let all = o.recover(0, &["--target", "one", "--to", "out", "--verify"]);
     assert!(all.contains("newest checkpoint 2"), "{all}");
@@ -247,13 +250,13 @@ fn recover_in_place_blocks_backups_until_all_files_are_back() {
     assert!(o.recover(2, &[]).contains("ZW-1618"));
     let only = o.b.path("src/a");
     let all = o.recover(0, &["--in-place", "--only", only.to_str().unwrap()]);
-    assert!(all.contains("a part is back"), "{all}");
+    assert!(all.contains("part of the data was restored"), "{all}");
     assert_eq!(fs::read(&only).unwrap(), b"first");
     assert!(!o.b.path("photos").exists() && o.b.expect(4, &["backup"]).contains("ZW-1612"));
     let all = o.recover(1, &["--in-place", "--only", "/nowhere"]);
-    assert!(all.contains("ZW-1602") && all.contains("is here and stays"), "{all}");
+    assert!(all.contains("ZW-1602") && all.contains("is restored and will be kept"), "{all}");
     let all = o.recover(0, &["--in-place"]);
-    assert!(all.contains("works as before"), "{all}");
+    assert!(all.contains("working normally again"), "{all}");
     assert_eq!((tree(&o.b.path("src")), tree(&o.b.path("photos"))), (src, photos));
     o.b.expect(0, &["backup"]);
     assert!(o.recover(2, &["--in-place"]).contains("ZW-1611"));
@@ -271,17 +274,17 @@ fn the_newest_state_of_all_targets_counts_and_older_ones_are_named() {
     o.back("two");
     o.lose();
     let all = o.recover(0, &["--target", "two", "--state-only"]);
-    assert!(all.contains("newest checkpoint 2") && all.contains("shows an older state"), "{all}");
+    assert!(all.contains("newest checkpoint 2") && all.contains("has older zone metadata"), "{all}");
     // Of those that cannot be asked it is said that they may know more.
     o.lose();
     o.away("one");
     let all = o.recover(0, &["--target", "two", "--state-only"]);
-    assert!(all.contains("newest checkpoint 1") && all.contains("cannot be asked"), "{all}");
+    assert!(all.contains("newest checkpoint 1") && all.contains("cannot be reached, and may have newer"), "{all}");
     o.back("one");
     // Or the owner wants what this one shows.
     o.lose();
     let all = o.recover(0, &["--target", "two", "--state-only", "--only-this-target"]);
-    assert!(all.contains("newest checkpoint 1") && !all.contains("older state"), "{all}");
+    assert!(all.contains("newest checkpoint 1") && !all.contains("older zone metadata"), "{all}");
 }
 
 /// Changes a sector and seals it again, as somebody with the copy's key can. zstd ignores the bit that changes.
@@ -332,10 +335,10 @@ fn heads_that_nobody_certified_are_not_believed() {
             Some(bytes) => fs::write(&path, bytes).unwrap(),
         }
         let all = o.recover(0, &["--target", "one", "--to", "out"]);
-        assert!(all.contains("shows no valid head"), "{all}");
+        assert!(all.contains("has no valid head record"), "{all}");
         // Who goes on is told again.
         let all = o.recover(0, &["--to", "out"]);
-        assert!(all.contains("this may not be the newest state"), "{all}");
+        assert!(all.contains("this may not be the newest zone metadata"), "{all}");
         assert_eq!(tree(&o.below("out", "src")), tree(&o.b.path("src")));
         o.b.expect(0, &["recover", "--finish"]);
         let all = o.b.expect(7, &["check"]);
@@ -347,7 +350,7 @@ fn heads_that_nobody_certified_are_not_believed() {
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();
     let all = o.recover(0, &["--target", "one", "--to", "out"]);
-    assert!(all.contains("does not let its head be read"), "{all}");
+    assert!(all.contains("cannot read the head record on target"), "{all}");
     assert_eq!(tree(&o.below("out", "src")), tree(&o.b.path("src")));
     // A target that is not there is still called that.
     o.lose();
@@ -364,8 +367,8 @@ fn a_target_that_was_set_back_is_named_before_it_gets_the_newest_head() {
     o.b.expect(0, &["backup"]);
     fs::write(pointer(&o.b.path("two")), old).unwrap();
     o.b.write("src/a", b"third");
-    o.b.says(3, &["backup"], "target-2 showed head 1, older than the head 2");
-    o.b.says(0, &["target", "ls"], "it showed head 1");
+    o.b.says(3, &["backup"], "target-2 returned head record 1, which is older than the head record 2");
+    o.b.says(0, &["target", "ls"], "it returned head record 1");
     o.b.says(0, &["status"], "the target was rolled back, or lost data");
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&o.b.path("two"))).unwrap()).unwrap();
     assert!(shown["payload"].as_str().unwrap().contains("\"n\":3"), "{shown}");
@@ -413,10 +416,10 @@ fn system_data_that_is_damaged_here_is_taken_from_elsewhere_or_an_older_one_is_a
     o.away("two");
     let all = o.recover(3, &["--target", "one", "--to", "out"]);
     assert!(all.contains("newest checkpoint 1") && all.contains("cannot be read there"), "{all}");
-    assert!(all.contains("from an older state") && !all.contains("all files are back"), "{all}");
+    assert!(all.contains("using older zone metadata") && !all.contains("all files are restored"), "{all}");
     // So it is when it is gone on with.
     let all = o.recover(3, &["--to", "again"]);
-    assert!(all.contains("from an older state") && !all.contains("all files are back"), "{all}");
+    assert!(all.contains("using older zone metadata") && !all.contains("all files are restored"), "{all}");
     o.b.expect(0, &["recover", "--finish"]);
     o.b.says(4, &["backup"], "ZW-1206");
     // Two copies are wanted and one target is there: done, but not complete.
@@ -449,7 +452,7 @@ fn list_shows_what_can_be_recovered_and_writes_nothing() {
     o.lose();
     let before = tree(&o.b.path("one"));
     let all = o.recover(0, &["--target", "one", "--list"]);
-    for shown in ["devices: ", "newest checkpoint 1", "1 file, 293 KiB in /", "2 files, 5 B in /", "takes about"] {
+    for shown in ["nodes: ", "newest checkpoint 1", "1 file, 293 KiB in /", "2 files, 5 B in /", "takes about"] {
         assert!(all.contains(shown), "{shown}: {all}");
     }
     let all = o.recover(0, &["--target", "one", "--list", "--json"]);
@@ -472,13 +475,13 @@ fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() 
         fs::remove_file(file_of_copy(&o.b.path("one"), copy["id"].as_str().unwrap())).unwrap();
     }
     o.lose();
-    assert!(!o.recover(0, &["--target", "one", "--list"]).contains("lacks"), "the other target has them");
+    assert!(!o.recover(0, &["--target", "one", "--list"]).contains("is missing"), "the other target has them");
     o.away("two");
-    let hint = "is whole there: run zoneward recover with --checkpoint 1";
+    let hint = "is complete there: run zoneward recover with --checkpoint 1";
     assert!(o.recover(0, &["--target", "one", "--list"]).contains(hint));
     let all = o.recover(5, &["--target", "one", "--to", "out"]);
-    assert!(all.contains("backup 2 lacks 1 sector") && all.contains(hint), "{all}");
-    assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older backup is back"));
+    assert!(all.contains("checkpoint 2 is missing 1 sector") && all.contains(hint), "{all}");
+    assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older checkpoint was restored"));
     assert_eq!(fs::read(o.below("older", "src").join("a")).unwrap(), b"first");
 }
 
@@ -563,7 +566,7 @@ fn a_person_is_asked_also_when_the_output_goes_into_a_pipe() {
         piped.envs(recover.get_envs().filter_map(|(name, value)| Some((name, value?))));
         piped.env("ZONEWARD_PASSPHRASE", &o.words);
         let mut terminal = Terminal::start(piped);
-        assert!(terminal.between("this device will:", "[y/N]").contains("--before true"));
+        assert!(terminal.between("this node will:", "[y/N]").contains("--before true"));
         terminal.type_line("n");
         terminal.exit_code();
     }

@@ -10,7 +10,7 @@ fn init_at_terminal(b: &Bench, more: &[&str]) -> Terminal {
         b.command(&[&["init", "--target", "target", "--sector-min", "1MiB", "--retention", "none"], more].concat());
     init.env_remove("ZONEWARD_PASSPHRASE");
     let mut terminal = Terminal::start(init);
-    for prompt in ["passphrase for", "once more"] {
+    for prompt in ["passphrase for", "enter it again"] {
         terminal.type_secret(prompt, PASSPHRASE);
     }
     terminal
@@ -70,7 +70,7 @@ fn the_passphrase_opens_the_targets_only_after_an_explicit_yes() {
         let mut terminal = init_at_terminal(&b, &[]);
         asked_number(&mut terminal);
         terminal.type_line("");
-        terminal.between("Let the passphrase open", "[y/N]");
+        terminal.between("Allow the passphrase to unlock", "[y/N]");
         terminal.type_line(answer);
         assert_eq!(terminal.exit_code(), Some(0));
         let _server = back_up_elsewhere(&b);

@@ -187,7 +187,7 @@ fn the_next_restore_names_the_files_that_a_killed_one_put_aside() {
     cut.kill().unwrap();
     assert_eq!(cut.wait().unwrap().code(), None, "it ended by itself");
     let folder = kept().pop().unwrap();
-    let names_it = |l: &&str| l.contains("an earlier restore was cut") && l.contains(folder.to_str().unwrap());
+    let names_it = |l: &&str| l.contains("an earlier restore was interrupted") && l.contains(folder.to_str().unwrap());
     let told = |said: &str| said.lines().filter(names_it).count();
     for _ in 0..2 {
         let said = b.expect(0, &[&args[..], &["-n"]].concat());
@@ -232,7 +232,7 @@ fn an_ordinary_user_hears_once_that_the_files_are_theirs_now() {
     let said = ann.expects(0, &["restore", "latest", "--to", "first"]);
     let told: Vec<&str> = said.lines().filter(|l| l.starts_with("warning: ")).collect();
     assert!(told.len() == 1 && told[0].contains("50 files"), "{said}");
-    assert!(told[0].contains("only root can give them back") && told[0].matches("/file-").count() <= 3, "{said}");
+    assert!(told[0].contains("only root can restore their original owners") && told[0].matches("/file-").count() <= 3, "{said}");
     let back = ann.b.path("out/first").join(ann.b.path("src").strip_prefix("/").unwrap());
     assert_eq!(tree(&back), before);
     assert_eq!(back.join("file-1").metadata().unwrap().uid(), ANN);

@@ -34,12 +34,12 @@ fn files_of_outer(b: &Bench) -> u64 {
 fn only_the_owner_reads_a_write_only_folder_inside_a_readable_source() {
     let b = bench();
     b.expect(0, &["backup", "src"]);
-    b.says(0, &["source", "add", INNER, "--write-only"], "numbered 1 to 1 may contain");
+    b.says(0, &["source", "add", INNER, "--write-only"], "checkpoints 1 to 1 of");
     b.write("src/ann/letters/new", "for my eyes only");
     b.says(0, &["backup", "src"], "ann/letters: left out, because it is write-only");
     assert!(is_readable(&b, "src/ann/list") && !is_readable(&b, "src/ann/letters/new"));
-    let said = b.says(0, &["source", "forget-keys", INNER], "numbered 1 to 1 may contain");
-    assert!(!said.contains("only the owner's key opens"), "{said}");
+    let said = b.says(0, &["source", "forget-keys", INNER], "checkpoints 1 to 1 of");
+    assert!(!said.contains("only the owner's key can decrypt"), "{said}");
     b.restores("out", &["--with-owner-key"]);
 
     b.says(4, &["source", "remove", INNER], "would then back up this folder without its restrictions");
@@ -190,5 +190,5 @@ fn a_later_pattern_does_not_hide_earlier_copies() {
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
     b.expect(0, &["backup", "src", "--also-exclude", "letters"]);
     b.expect(0, &["source", "add", INNER, "--write-only"]);
-    b.says(0, &["source", "forget-keys", INNER], "numbered 1 to 1 may contain");
+    b.says(0, &["source", "forget-keys", INNER], "checkpoints 1 to 1 of");
 }

@@ -64,10 +64,10 @@ fn new_rules_name_those_that_they_replace_and_what_is_forgotten_already() {
     let b = with_nights(3);
     b.expect(0, &["retention", "set", "--keep-daily", "7", "--keep-within", "36h", "--keep-tag", "tax"]);
     let said = b.expect(0, &["-q", "retention", "set", "--keep-yearly", "3", "--keep-daily", "2"]);
-    assert!(said.contains("no longer count: --keep-within 36h --keep-tag=tax."), "{said}");
-    let said = follow(&b, &said, "keep them too: ");
+    assert!(said.contains("no longer apply: --keep-within 36h --keep-tag=tax."), "{said}");
+    let said = follow(&b, &said, "keep them as well: ");
     assert!(said.contains("2 daily, 3 yearly, all within 36 h, tag tax") && !said.contains("no longer"), "{said}");
-    b.says(0, &["retention", "set", "--keep-daily", "0", "--grace", "8d"], "stay as they were");
+    b.says(0, &["retention", "set", "--keep-daily", "0", "--grace", "8d"], "the policy is unchanged");
 
     b.expect(0, &["forget", "1", "2", "--apply"]);
     follow(&b, &b.expect(0, &["retention", "set", "--keep-last", "2"]), "To keep them: ");
@@ -79,18 +79,18 @@ fn a_tag_of_the_rules_and_undelete_bring_a_checkpoint_back_for_good() {
     let b = with_nights(3);
     b.expect(0, &["retention", "set", "--keep-last", "1", "--keep-tag", "keep"]);
     night(&b, 4, &[]);
-    b.says(0, &["tag", "1", "--add", "keep"], "kept again");
+    b.says(0, &["tag", "1", "--add", "keep"], "was undeleted");
     let said = b.expect(0, &["-q", "tag", "2", "--add", "Keep", "--remove", "none"]);
-    assert!(said.contains("keep the tag keep, but not Keep") && said.contains("has the tag none"), "{said}");
-    let said = follow(&b, &said, "does not keep it: ");
+    assert!(said.contains("keeps the tag keep, but not Keep") && said.contains("has the tag none"), "{said}");
+    let said = follow(&b, &said, "does not prevent its deletion: ");
     night(&b, 5, &[]);
     assert_eq!(kept(&b), [1, 2, 5]);
-    follow(&b, &said, "To end that: ");
+    follow(&b, &said, "To remove the tag: ");
     night(&b, 6, &[]);
     assert_eq!(kept(&b), [1, 6]);
 
     let said = b.expect(0, &["-q", "forget", "--keep-tag", "KEEP", "--keep-tag", "tax"]);
-    for warning in ["KEEP does not keep the tag", "no backup has the tag tax", "backup 1, whose tag keep"] {
+    for warning in ["KEEP does not match the tag", "no checkpoint has the tag tax", "checkpoint 1, which the retention policy keeps for its tag keep"] {
         assert!(said.contains(warning), "{said}");
     }
 }
@@ -107,23 +107,23 @@ fn schedules_limits_and_sources_name_what_a_change_drops() {
     says(&["source", "add", &src, "--before", "echo one"], "");
     says(&["source", "add", &other], "");
     says(&["source", "set", &src, "--before", "echo two"], "no longer runs: echo one");
-    says(&["schedule", "set", "--source", &src], &format!("{other} has left schedule daily, and no other"));
+    says(&["schedule", "set", "--source", &src], &format!("{other} was removed from schedule daily, and no other"));
     says(&["schedule", "set", "--pause"], "");
     says(&["schedule", "set", "--cron", "0 3 * * *"], "still paused");
     says(&["source", "remove", &src], "schedule daily had no other source");
     says(&["schedule", "limit", "--window", "08:00-18:00", "--upload", "2MiB"], "");
     says(&["schedule", "limit", "--window", "18:00-20:00", "--cpu", "50"], "");
-    says(&["schedule", "limit", "--window", "12:00-13:00", "--cpu", "50"], "no longer counts: at most 2.00 MiB/s");
-    says(&["schedule", "limit", "--window", "18:00-20:00", "--upload", "1MiB"], "no longer counts: at most 50 %");
-    says(&["schedule", "limit", "--window", "08:00-17:00"], "none is removed");
+    says(&["schedule", "limit", "--window", "12:00-13:00", "--cpu", "50"], "no longer applies: upload at most 2.00 MiB/s");
+    says(&["schedule", "limit", "--window", "18:00-20:00", "--upload", "1MiB"], "no longer applies: at most 50 %");
+    says(&["schedule", "limit", "--window", "08:00-17:00"], "nothing was removed");
     says(&["dfs", "map", "photos", &src], "");
-    says(&["dfs", "map", "photos", &other], &format!("no longer lies at {src}"));
+    says(&["dfs", "map", "photos", &other], &format!("no longer points to {src}"));
 }
 
 #[test]
 fn status_asks_for_a_prune_until_it_is_made() {
     let b = with_nights(5);
-    b.says_all(0, &["status"], &["every backup is kept", "is full after about"]);
+    b.says_all(0, &["status"], &["all checkpoints are kept", "will be full after about"]);
     b.expect(0, &["forget", "1", "--apply"]);
     assert_eq!(issue(&b, "prune-due"), None, "nothing is dead within the grace");
     b.expect(0, &["forget", "--keep-last", "2", "--apply", "--now"]);
@@ -174,7 +174,7 @@ fn rules_that_wait_say_so_and_with_auto_they_keep_the_checked_one_and_go_on() {
     b.expect(0, &["check"]);
     b.expect(0, &["retention", "set", "--keep-last", "1"]);
     let said = night(&b, 2, &["-q"]);
-    assert!(said.contains("rules cannot forget 1 backup") && said.contains("zoneward check"), "{said}");
+    assert!(said.contains("policy cannot forget 1 checkpoint") && said.contains("zoneward check"), "{said}");
     repair(&b, "rules-wait");
     b.expect(0, &["retention", "set", "--prune", "auto"]);
     for n in 3..=5 {
@@ -258,7 +258,7 @@ fn the_advice_of_a_full_target_frees_space_today() {
     });
     let said = text(&full.unwrap());
     b.expect(0, &["forget", "1", "2", "--apply"]);
-    follow(&b, &said, "for good: ");
+    follow(&b, &said, "irreversibly: ");
     follow(&b, &said, "then ");
     b.expect(0, &["backup", "src"]);
     b.restores("out", &[]);
@@ -309,7 +309,7 @@ fn init_offers_rules_to_a_person_and_gives_them_to_a_script_that_asks() {
     let mut init = person.command(&["init"]);
     init.env_remove("ZONEWARD_PASSPHRASE");
     let mut terminal = Terminal::start(init);
-    for prompt in ["passphrase for", "once more"] {
+    for prompt in ["passphrase for", "enter it again"] {
         terminal.type_secret(prompt, "walnut ferry cobalt meadow trumpet");
     }
     terminal.between("Keep the last", "[y/N]");
@@ -341,6 +341,6 @@ fn the_older_half_of_a_continuous_source_goes_with_its_moments() {
         b.write("src/dump", "night".repeat(night));
         b.expect(0, &["backup"]);
     }
-    b.says(0, &["forget", "--older-half", "--apply", "--now"], "go with them: ");
+    b.says(0, &["forget", "--older-half", "--apply", "--now"], "are deleted with them: ");
     assert_eq!(kept(&b), [3, 4]);
 }

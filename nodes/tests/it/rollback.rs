@@ -63,14 +63,14 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     assert!(was != now);
 
     // Only shown at first.
-    b.says_all(0, &["rollback", "1"], &["goes back to", "--apply does it"]);
+    b.says_all(0, &["rollback", "1"], &["will be rolled back to", "add --apply to roll back"]);
     let told = b.json(&["rollback", "1"]);
     assert_eq!((told["applied"].as_bool(), told["room"].as_bool()), (Some(false), Some(true)), "{told}");
     assert_eq!(told["sources"][0]["files"], 307);
     assert!(live_tree(&src) == now && !src.join(FOLDER).exists());
     assert_eq!(phase(&b), None);
 
-    b.says_all(0, &["rollback", "1", "--apply"], &["1 source put back", "backups go on"]);
+    b.says_all(0, &["rollback", "1", "--apply"], &["rolled back 1 source", "backups resume"]);
     assert!(live_tree(&src) == was, "what the checkpoint holds");
     let ino = |p: &str| fs::metadata(src.join(p)).unwrap().ino();
     assert_eq!(ino("a/one"), ino("hard"));
@@ -78,7 +78,7 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     assert_eq!(fs::metadata(src.join(FOLDER)).unwrap().mode() & 0o777, 0o700);
     assert_eq!(fs::read(src.join(FOLDER).join("old/a/one")).unwrap(), b"locked by a stranger");
     assert_eq!(phase(&b).as_deref(), Some("swapped"));
-    b.says(0, &["status"], "rollback to backup 1 is done; the replaced files are kept");
+    b.says(0, &["status"], "rollback to checkpoint 1 has finished; the replaced files are kept");
 
     // Kept files are not backed up, and not mixed with those of another rollback.
     b.expect(0, &["backup"]);
@@ -124,7 +124,7 @@ fn a_rollback_to_a_damaged_checkpoint_is_refused_and_changes_nothing() {
     for args in [&["rollback"][..], &["rollback", "1", "--apply"], &["rollback", "--undo"], &["backup"]] {
         assert!(b.expect(5, args).contains("ZW-1659"), "{args:?}");
     }
-    b.says(0, &["status"], "the journal of a rollback");
+    b.says(0, &["status"], "cannot use the rollback journal");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn backups_are_refused_while_a_rollback_is_under_way() {
     for args in [&["backup"][..], &["backup", "--synthetic"]] {
         b.says_all(4, args, &["ZW-1656", "a rollback to checkpoint 1"]);
     }
-    b.says(0, &["status"], "is being undone, nothing is backed up");
+    b.says(0, &["status"], "is being undone, and backups are paused");
     assert_eq!(b.status()["maintenance"][0]["reason"], "a rollback to checkpoint 1");
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
     b.says(4, &["rollback", "1", "--apply"], "ZW-1651");
@@ -227,7 +227,7 @@ fn files_and_folders_that_are_gone_come_back_too() {
     fs::remove_dir_all(b.path("src")).unwrap();
     fs::remove_file(b.path("etc/one")).unwrap();
     b.write("etc/one/odd", "a folder where a file was");
-    b.says(0, &["rollback", "1", "--apply"], "later stays as it is: backup 1 does not hold it");
+    b.says(0, &["rollback", "1", "--apply"], "later is left unchanged: checkpoint 1 does not contain it");
     assert!((live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec()) == was);
     assert_eq!(fs::read(b.path("later/file")).unwrap(), b"later");
     b.expect(0, &["rollback", "--undo"]);
@@ -266,8 +266,8 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let (code, said) = run(&["backup", "src/data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);
-    assert!(said.contains("src/data/a is rolled back as a part of"), "{said}");
-    assert!(said.contains("not backed up, so these stay as they are: cache, zone"), "{said}");
+    assert!(said.contains("src/data/a is rolled back as part of"), "{said}");
+    assert!(said.contains("not backed up, so left unchanged: cache, zone"), "{said}");
     let (code, said) = run(&["rollback", "1", "--apply"]);
     assert_eq!(code, Some(0), "{said}");
     assert!(live_tree(&b.path("src/data")) == was);
@@ -278,14 +278,14 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let (code, said) = run(&["source", "set", "src", "--exclude", "data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);
-    assert!(said.contains("src/data/a lies in it and is left out of it"), "{said}");
+    assert!(said.contains("src/data/a is inside it but excluded from it"), "{said}");
 
     fs::rename(b.path("src/zone"), b.path("deep/er/zone")).unwrap();
     let (code, said) = own(&["backup", "deep", "--exclude", "zone"]);
     assert_eq!(code, Some(0), "{said}");
     let (code, said) = own(&["rollback", "latest"]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("the zone's own files lie in it, at er/zone"), "{said}");
+    assert!(said.contains("the zone's own files at er/zone"), "{said}");
 }
 
 #[ignore = "slow"]
@@ -309,7 +309,7 @@ fn each_node_puts_its_own_sources_back_and_only_those_wait() {
     }
     let told = zone.ok(0, &["rollback", "latest"]);
     let seq = made["seq"].to_string();
-    assert!(told.contains(&format!("theirs stays as it is: on second, run zoneward rollback {seq}")), "{told}");
+    assert!(told.contains(&format!("theirs is left unchanged: on second, run zoneward rollback {seq}")), "{told}");
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert!(live_tree(&shared) == was[0] && live_tree(&mine) == was[1] && live_tree(&theirs) != was[2]);
     // The other node does its own, and leaves what is shared to the one that did it.
@@ -325,7 +325,7 @@ fn each_node_puts_its_own_sources_back_and_only_those_wait() {
     assert!(text(&o).contains("ZW-1657"), "{}", text(&o));
     let refused = until("the word of it", || {
         let o = zone.run(1, &["status"]);
-        text(&o).contains("is backed up since").then(|| zone.run(1, &["backup", &p(&shared)]))
+        text(&o).contains("have been paused since").then(|| zone.run(1, &["backup", &p(&shared)]))
     });
     assert!(refused.status.code() == Some(4) && text(&refused).contains("ZW-1656"), "{}", text(&refused));
     let own = zone.json(1, &["backup"]);
@@ -339,7 +339,7 @@ fn each_node_puts_its_own_sources_back_and_only_those_wait() {
 /// Whether it is said that a source stays, because this link leads to where the other one lies.
 fn names_all(told: &str, dir: &Path, [source, link, other]: [&str; 3]) -> bool {
     let [source, link, other] = [source, link, other].map(|name| dir.join(name).display().to_string());
-    told.contains(&format!("{source} stays as it is: the link {link} leads to where {other} lies"))
+    told.contains(&format!("{source} is left unchanged: the symlink {link} points to the location of {other},"))
 }
 
 #[test]
@@ -403,7 +403,7 @@ fn of_two_sources_linked_to_one_place_the_one_read_there_is_restored() {
         fs::write(m.join("a/s/f"), "of today").unwrap();
         let told = b.expect(3, args);
         let [link, other] = ["b", "c/s"].map(|name| m.join(name).display().to_string());
-        assert!(told.contains(&format!("the link {link} leads to where {other} lies")), "{told}");
+        assert!(told.contains(&format!("the symlink {link} points to the location of {other},")), "{told}");
         assert_eq!(furnished(&m, ["a/s"]), ["a/s"], "{args:?}");
     }
 }
@@ -427,11 +427,11 @@ fn a_link_in_a_source_leads_nothing_into_another_folder() {
         fs::create_dir(&busy).unwrap();
         let told = b.expect(0, &["rollback", "latest"]);
         let there = if to == "a" { m.clone() } else { b.path("other") };
-        let why = format!("the link {} leads to where {} lies", m.join("b").display(), there.display());
+        let why = format!("the symlink {} points to the location of {},", m.join("b").display(), there.display());
         assert!(told.contains(&why), "{told}");
         fs::remove_dir(&busy).unwrap();
         let told = b.expect(0, &["rollback", "latest", "--apply"]);
-        let along = format!("{} is rolled back as a part of {}", m.join("b/s").display(), m.display());
+        let along = format!("{} is rolled back as part of {}", m.join("b/s").display(), m.display());
         assert!(told.contains(&along), "{told}");
         assert_eq!(furnished(&m, ["a/s", "b/s", "c"]), ["a/s", "b/s", "c"], "{to}");
         assert_eq!(furnished(&b.path("other"), ["s"]), ["s"], "{to}");
@@ -500,7 +500,7 @@ fn a_rollback_by_an_ordinary_user_warns_of_lost_owners_and_succeeds() {
     let o = c.env("HOME", b.path("src")).current_dir(b.path("src")).output().unwrap();
     let told = String::from_utf8_lossy(&o.stderr);
     assert_eq!(o.status.code(), Some(0), "{told}");
-    assert!(told.matches("file-").count() == 3 && told.contains("50 files belong to you now"), "{told}");
+    assert!(told.matches("file-").count() == 3 && told.contains("50 files are now owned by you"), "{told}");
     let said = String::from_utf8_lossy(&o.stdout);
     let done: Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert!(done["warnings"].as_u64() >= Some(50), "{done}");
@@ -521,7 +521,7 @@ fn a_rollback_its_undo_and_its_release_spare_excluded_paths_at_any_depth() {
     b.write("src/ann/docs/letter", "bad");
     b.write("src/ann/added", "goes");
     set_mode(b.path("src/ann"), 0o700);
-    b.says(0, &["rollback", "1"], "stay as they are: ann/Videos, ann/app/cached");
+    b.says(0, &["rollback", "1"], "left unchanged: ann/Videos, ann/app/cached");
     b.expect(0, &["rollback", "1", "--apply"]);
     b.expect(0, &["rollback", "--release", "--apply"]);
     assert!(tree(&b.path("src")) == was);
@@ -556,7 +556,7 @@ fn a_release_does_not_delete_an_excluded_file_that_had_to_be_moved_aside() {
     b.expect(0, &["backup", "src", "--exclude", "*.iso"]);
     fs::remove_file(b.path("src/a/b")).unwrap();
     b.write("src/a/b/only.iso", "the only copy");
-    b.says(3, &["rollback", "1", "--apply"], "only.iso is in no backup");
+    b.says(3, &["rollback", "1", "--apply"], "only.iso is not in any checkpoint");
     assert_eq!(fs::read(b.path("src/a/b")).unwrap(), b"a file");
     b.says(4, &["rollback", "--release", "--apply"], "old/a/b/only.iso");
     fs::rename(b.path("src").join(FOLDER).join("old/a/b/only.iso"), b.path("only.iso")).unwrap();

@@ -10,7 +10,8 @@ use crate::support::{
     Bench, daemon, exits, files_below, kept_folders, names, noise, rescue_script, set_mode, settled, text, until,
 };
 
-const WARNING: &str = "look ruined";
+const WARNING: &str = "look encrypted or damaged";
+const RESCUE_WARNING: &str = "look ruined";
 
 fn letter(n: u32) -> String {
     format!("letter {n}\n").repeat(40)
@@ -63,7 +64,7 @@ fn an_undo_gives_back_the_corrupted_files_and_keeps_later_work() {
     b.write("src/21.txt", "edited after it");
     b.says(0, &["restore", "latest", "--to", "out"], WARNING);
     assert!(!b.expect(0, &["restore", "1", "--to", "before"]).contains(WARNING));
-    b.says(0, &["undo", "--apply"], "the alarm has ended");
+    b.says(0, &["undo", "--apply"], "cleared the alarm");
     assert_whole(&b, 0..20);
     assert_eq!(fs::read_to_string(b.path("src/20.txt")).unwrap(), "edited during the ruin");
     assert_eq!(fs::read_to_string(b.path("src/21.txt")).unwrap(), "edited after it");
@@ -87,12 +88,12 @@ fn the_rescue_script_warns_until_the_corruption_is_undone() {
     ruin(&b, 0..18, "");
     b.says(0, &["backup"], WARNING);
     let Some(told) = rescue(&[]) else { return };
-    assert!(told.contains(WARNING) && told.contains("--checkpoint 1"), "{told}");
-    assert!(!rescue(&["--checkpoint", "1"]).unwrap().contains(WARNING));
+    assert!(told.contains(RESCUE_WARNING) && told.contains("--checkpoint 1"), "{told}");
+    assert!(!rescue(&["--checkpoint", "1"]).unwrap().contains(RESCUE_WARNING));
     b.expect(0, &["undo", "--apply"]);
     b.expect(0, &["backup"]);
-    assert!(!rescue(&[]).unwrap().contains(WARNING));
-    assert!(rescue(&["--checkpoint", "2"]).unwrap().contains(WARNING));
+    assert!(!rescue(&[]).unwrap().contains(RESCUE_WARNING));
+    assert!(rescue(&["--checkpoint", "2"]).unwrap().contains(RESCUE_WARNING));
 }
 
 #[ignore = "slow"]
@@ -142,7 +143,7 @@ fn only_the_owner_ends_the_warnings() {
     exits(0, b.command(&["undo", "--that-was-me"]).env_remove("ZONEWARD_PASSPHRASE"));
     assert!(alarms(&b).is_empty());
     b.says(0, &["versions", "src/1.txt"], WARNING);
-    b.says(4, &["forget", "1", "--apply"], "an alarm of");
+    b.says(4, &["forget", "1", "--apply"], "an alarm for");
     assert_eq!(b.json(&["undo", "src"])["ruined"], 9);
     b.expect(0, &["undo", "src", "--that-was-me"]);
     assert!(!b.expect(0, &["versions", "src/1.txt"]).contains(WARNING));
@@ -159,7 +160,7 @@ fn a_full_backup_raises_the_alarm_and_its_advice_gives_all_back() {
     b.expect(0, &["backup", "--full"]);
     assert_eq!(alarms(&b)[0]["facts"]["ruined"], true);
     let said = b.expect(0, &["undo"]);
-    let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
+    let advice = said.split_once("its earlier state: zoneward ").unwrap().1.lines().next().unwrap();
     b.expect(0, &Vec::from_iter(advice.split(' ')));
     assert_whole(&b, 0..30);
 }
@@ -208,7 +209,7 @@ fn unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
     b.write("src/archive", noise(300, archive.len()));
     b.says(0, &["backup"], WARNING);
     // As in a new zone, the files that were always encrypted are only named.
-    b.says(3, &["undo", "--apply"], "not all files could be judged");
+    b.says(3, &["undo", "--apply"], "not all files could be checked");
     for n in 0..9 {
         assert_eq!(fs::read(b.path(&format!("src/mail{n}"))).unwrap(), letter(n).as_bytes());
         assert_eq!(fs::read(b.path(&format!("src/encrypted{n}.jpg"))).unwrap(), noise(100 + u64::from(n), 600));
@@ -241,7 +242,7 @@ fn corruption_right_after_an_undo_raises_the_alarm_again() {
     for _ in 0..2 {
         ruin(&b, 0..9, "");
         b.says(0, &["backup"], WARNING);
-        b.says(0, &["undo", "--apply"], "the alarm has ended");
+        b.says(0, &["undo", "--apply"], "cleared the alarm");
         assert_whole(&b, 0..30);
     }
 }
@@ -258,7 +259,7 @@ fn an_undo_finishes_one_that_was_cut_and_spares_an_excluded_file() {
     fs::remove_file(b.path("src/2.txt.locked")).unwrap();
     b.write("src/2.txt", "written again");
     b.expect(0, &["source", "set", "src", "--exclude", "2.txt"]);
-    b.says(3, &["undo", "--apply"], "stay as they are: 1");
+    b.says(3, &["undo", "--apply"], "left unchanged: 1");
     assert_whole(&b, 0..2);
     assert_eq!(fs::read_to_string(b.path("src/2.txt")).unwrap(), "written again");
     assert_eq!(names(&b.path("src")).len(), 30);
@@ -299,14 +300,14 @@ fn the_alarm_outlasts_an_undo_while_most_other_files_have_changed_too() {
         }
         ruin(&b, 0..6, "");
         b.expect(0, backup);
-        let said = b.says(3, &["undo", "--apply"], "may be damaged further in: 22");
+        let said = b.says(3, &["undo", "--apply"], "may be damaged beyond their first bytes: 22");
         assert_whole(&b, 0..6);
         assert_eq!(alarms(&b).len(), 1);
-        let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
+        let advice = said.split_once("its earlier state: zoneward ").unwrap().1.lines().next().unwrap();
         b.expect(0, &Vec::from_iter(advice.split(' ')));
         assert_whole(&b, 0..30);
         b.expect(0, &["backup"]);
-        b.says(0, &["undo", "--apply"], "the alarm has ended");
+        b.says(0, &["undo", "--apply"], "cleared the alarm");
         assert_eq!(alarms(&b), [] as [Value; 0]);
     }
 }
@@ -332,7 +333,7 @@ fn excluding_corrupted_files_does_not_undo_them() {
     ruin(&b, 0..9, "");
     b.expect(0, &["backup"]);
     b.expect(0, &["source", "set", "src", "--exclude", "?.txt"]);
-    assert!(!b.says(3, &["undo", "--apply"], "stay as they are: 9").contains("deleted"));
+    assert!(!b.says(3, &["undo", "--apply"], "left unchanged: 9").contains("deleted"));
 }
 
 #[ignore = "slow"]
@@ -353,7 +354,7 @@ fn the_list_of_kept_backups_names_the_suspect_ones() {
         b.expect(0, &["backup"]);
     }
     let said = b.expect(0, &["recover", "--kept", "--target", "first"]);
-    assert_eq!([1, 2, 3].map(|seq| said.contains(&format!("backup {seq} is later"))), [false, true, true], "{said}");
+    assert_eq!([1, 2, 3].map(|seq| said.contains(&format!("checkpoint {seq} is newer"))), [false, true, true], "{said}");
 }
 
 /// Overwrites the letters with noise from an offset on, and appends a trailer.
@@ -377,14 +378,14 @@ fn files_that_keep_their_beginning_are_found_and_their_checkpoint_is_marked() {
     for n in 0..9 {
         b.write(&format!("src/vault-{n}.bin"), noise(n, 5000));
     }
-    b.says(0, &["undo", "--apply"], "the alarm has ended");
+    b.says(0, &["undo", "--apply"], "cleared the alarm");
     assert_whole(&b, 0..30);
     assert!(fs::read(b.path("src/log")).unwrap() == log.as_bytes());
     b.expect(0, &["backup"]);
     let listed = b.json(&["checkpoints"]);
     let marks = [0, 1, 2, 3].map(|n| listed["checkpoints"][n]["sources"][0]["encrypted_files"] == true);
     assert_eq!(marks, [false, false, true, false]);
-    assert_eq!(b.expect(0, &["checkpoints"]).matches("look encrypted").count(), 1);
+    assert_eq!(b.expect(0, &["checkpoints"]).matches("look encrypted by ransomware").count(), 1);
 }
 
 #[test]

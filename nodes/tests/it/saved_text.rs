@@ -36,7 +36,7 @@ fn a_passphrase_and_the_words_open_the_zone_however_they_were_saved() {
         }
     }
     let eighteen = rows.rsplit_once('\n').unwrap().0.as_bytes();
-    for (saved, cause) in [(eighteen, "24 recovery words, not 18"), (b"caf\xe9 au lait 42", "line 1 is not UTF-8")] {
+    for (saved, cause) in [(eighteen, "24 recovery words, but got 18"), (b"caf\xe9 au lait 42", "line 1 is not UTF-8")] {
         let (code, said) = with_file(&b, saved, &recover);
         assert!(code != Some(0) && said.contains(cause), "{said}");
     }
@@ -45,7 +45,7 @@ fn a_passphrase_and_the_words_open_the_zone_however_they_were_saved() {
 #[test]
 fn what_nobody_sees_in_a_new_passphrase_is_named() {
     for (saved, code, cause) in [
-        (&b"green meadow 42 \n"[..], 0, "ends with a blank"),
+        (&b"green meadow 42 \n"[..], 0, "ends with whitespace"),
         ("green\u{a0}meadow 42".as_bytes(), 0, "invisible"),
         (b"g\0r\0e\0e\0n\0", 1, "UTF-16"),
         ("\u{feff}\r\n".as_bytes(), 2, "empty"),

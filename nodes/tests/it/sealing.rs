@@ -186,5 +186,5 @@ fn a_credential_that_needs_no_tpm_is_no_seal() {
     assert!(Command::new("cp").arg(b.path("script")).arg(b.path("tools/systemd-creds")).status().unwrap().success());
     let path = format!("{}:{}", b.arg("tools"), std::env::var("PATH").unwrap());
     let said = text(&b.command(&["key", "seal"]).env("PATH", path).output().unwrap());
-    assert!(said.contains("ZW-1114") && said.contains("opens without the TPM"), "{said}");
+    assert!(said.contains("ZW-1114") && said.contains("decrypted without the TPM"), "{said}");
 }

@@ -49,9 +49,9 @@ fn a_person_is_offered_random_words_and_may_keep_a_weak_passphrase() {
         let offer = person.between("such as: ", "\r");
         assert_eq!(offer.split(' ').count(), 5);
         old = if takes_offer { offer } else { "short".into() };
-        person.type_secret("a better one", &old);
+        person.type_secret("a stronger passphrase", &old);
         if takes_offer {
-            person.type_secret("once more", &old);
+            person.type_secret("enter it again", &old);
         }
         assert_eq!(person.exit_code(), Some(0));
     }
@@ -61,9 +61,9 @@ fn a_person_is_offered_random_words_and_may_keep_a_weak_passphrase() {
 fn status_says_what_a_stolen_disk_gives_away() {
     let b = Bench::with_zone();
     let said = match b.json(&["status"]).get("home_encrypted").unwrap().as_bool() {
-        Some(true) => "keys lie on an encrypted disk",
-        Some(false) => "keys lie on a disk without encryption",
-        None => "keys lie on a disk whose encryption is unknown",
+        Some(true) => "keys are stored on an encrypted disk",
+        Some(false) => "keys are stored on an unencrypted disk",
+        None => "keys are stored on a disk that may not be encrypted",
     };
     assert!(b.expect(0, &["status"]).contains(said));
 }

@@ -63,6 +63,6 @@ fn check_finds_a_hole_that_only_an_older_backup_of_a_log_has() {
     let said = ended_with(5, &done);
     assert_eq!(last_json(&done)["findings"].as_array().unwrap().len(), 2, "{said}");
     for at in [10, 20] {
-        assert!(said.contains(&format!("mariadb://shop: its log has a hole at b.000001+{at:012}")), "{said}");
+        assert!(said.contains(&format!("mariadb://shop: its log has a gap at b.000001+{at:012}")), "{said}");
     }
 }

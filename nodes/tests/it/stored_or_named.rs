@@ -17,7 +17,7 @@ fn a_device_pipe_or_socket_is_no_source() {
     symlink("pipe", b.path("link")).unwrap();
     for path in ["pipe", "socket", "link", "/dev/null"] {
         for args in [&["backup", path][..], &["source", "add", path]] {
-            b.says_all(1, args, &["ZW-1403", "only files and folders are stored"]);
+            b.says_all(1, args, &["ZW-1403", "only files and folders can be backed up"]);
         }
     }
     b.says(3, &["backup", "src", "pipe"], "pipe cannot be a source");
@@ -27,7 +27,7 @@ fn a_device_pipe_or_socket_is_no_source() {
     b.expect(0, &["backup", "current"]);
     fs::remove_file(b.path("current")).unwrap();
     symlink("pipe", b.path("current")).unwrap();
-    b.says(3, &["backup", "--allow-empty"], "only files and folders are stored");
+    b.says(3, &["backup", "--allow-empty"], "only files and folders can be backed up");
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("current")]), "f");
 }
 
@@ -62,8 +62,8 @@ fn stored_files_that_drop_out_are_named_once_with_the_reason() {
     b.write("src/cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55");
     let disk = Disk::small(&b.path("src/photos"), "1m");
     let said = b.expect(0, &["-q", "backup", "src", "--exclude", "old"]);
-    let mounted = disk.as_ref().map(|_| "(photos): another file system");
-    for part in ["(cache): a CACHEDIR.TAG", "(old): a pattern"].into_iter().chain(mounted) {
+    let mounted = disk.as_ref().map(|_| "(photos): the path is now on another file system");
+    for part in ["(cache): a CACHEDIR.TAG", "(old): they match an exclude pattern"].into_iter().chain(mounted) {
         assert!(said.contains(&format!("no longer backed up: 1 {part}")), "{said}");
     }
     assert_eq!(b.expect(0, &["-q", "backup"]), "");
@@ -79,7 +79,7 @@ fn stored_files_that_a_new_mount_hides_are_named() {
     b.expect(0, &["backup", "src"]);
     let Some(_disk) = Disk::small(&b.path("src/photos"), "1m") else { return };
     b.write("src/photos/q", "q");
-    b.says(0, &["backup"], "1 (photos): a file system that was mounted there");
+    b.says(0, &["backup"], "1 (photos): they are hidden by a file system that was mounted there");
     fs::remove_file(b.path("src/photos/q")).unwrap();
     assert!(!b.expect(0, &["backup"]).contains("no longer backed up"), "this one was deleted");
 }
@@ -114,7 +114,7 @@ fn the_backups_of_the_zone_are_left_out_wherever_they_lie() {
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out").join("disk/zones")), [""; 0]);
     let store = format!("src/disk/zones/{}", names(&b.path("src/disk/zones"))[0]);
-    b.says(4, &["backup", &store], "it holds the backups of this zone");
+    b.says(4, &["backup", &store], "it contains the backups of this zone");
     // Those of another zone are files like all others.
     b.expect(0, &["--home", "other", "init", "--target", "src/friend", "--sector-min", "1MiB"]);
     b.expect(0, &["--home", "other", "backup", "src/f"]);
@@ -153,10 +153,10 @@ fn settings_and_tags_outlast_a_cut_and_a_dry_run_changes_none() {
     };
     let before = settings();
     b.expect(0, &["backup", "-n", "src", "--exclude", "g"]);
-    b.says(4, &["backup", "src", "--exclude", "*"], "the source keeps what it had");
+    b.says(4, &["backup", "src", "--exclude", "*"], "the source's settings are unchanged");
     assert_eq!(settings(), before);
     let said = b.expect(0, &["backup", "src", "--exclude", "", "--priority", "3", "--tag", "second"]);
-    assert!(said.contains("finished what was cut") && said.contains("no longer left out: *.doc"), "{said}");
+    assert!(said.contains("resumed and finished") && said.contains("no longer excluded: *.doc"), "{said}");
     assert_eq!(settings(), (serde_json::json!([]), 3.into()));
     let all = b.json(&["checkpoints"])["checkpoints"].clone();
     assert_eq!(

@@ -245,7 +245,7 @@ fn a_lost_base_shows_in_the_status_until_the_next_backup() {
     let b = aged(&["second"]);
     let restores = |behind: usize| {
         let said = text(&b.run(&["status", "--all"]));
-        assert!(said.contains(&format!("target first alone restores backup {} of", note(&b) - behind)), "{said}");
+        assert!(said.contains(&format!("checkpoint on target first: {} of", note(&b) - behind)), "{said}");
         assert_eq!(fire(&b, "first").0, note(&b) - behind);
     };
     for targets in [&["first", "second"][..], &["first"]] {
@@ -271,7 +271,7 @@ fn a_reunion_reads_a_difference_and_builds_on_no_old_base() {
     age(&b);
     let old = Vec::from_iter(b.sectors().iter().map(|s| s["id"].clone()));
     copy_all(&b.path("older"), &b.path("zone"));
-    b.says(0, &["zone", "reunite", "--apply"], "the settings on target first count");
+    b.says(0, &["zone", "reunite", "--apply"], "the settings on target first take precedence");
     gives(&b, "first", 0);
     for _ in 0..3 {
         assert!(!old.contains(&back_up(&b)["base"]));
@@ -325,7 +325,7 @@ fn a_fire_during_any_backup_finds_that_one_or_the_one_before() {
             assert_eq!(cut.status.code(), None, "{point}: {}", text(&cut));
             for target in ["first", "second"] {
                 let (len, said) = fire(&b, target);
-                assert!(len + 1 >= note(&b) && !said.contains("cannot be read"), "{point}: {said}");
+                assert!(len + 1 >= note(&b) && !said.contains("cannot be read") && !said.contains("cannot read"), "{point}: {said}");
             }
             b.expect(0, &["backup"]);
         }

@@ -195,7 +195,7 @@ fn a_target_server_takes_backups_with_the_right_token_and_after_a_restart() {
     assert!(run(7, &["target", "credentials", "first", "--credentials-file", &wrong]).contains("ZW-1316"));
     run(0, &["check"]);
     drop(serving);
-    assert!(run(7, &["check"]).contains("does not answer (Connection refused"));
+    assert!(run(7, &["check"]).contains("does not respond (Connection refused"));
     let serving = Serving::start(&data, &listen);
     assert_eq!(serving.url.to_string(), url);
     fs::write(source.join("more"), b"more").unwrap();
@@ -269,7 +269,7 @@ fn a_server_tells_its_price_its_quota_and_when_its_token_ends_until_a_person_say
     assert!(used > 0 && free <= (3 << 30) - used, "{used} {free}");
     assert_eq!(t["renew_in_days"], 9);
     let said = run(&["status"]);
-    assert!(said.contains("lets this zone in until") && said.contains("target credentials first"), "{said}");
+    assert!(said.contains("access to target first expires on") && said.contains("target credentials first"), "{said}");
     run(&["target", "set", "first", "--price", "2EUR/month", "--paid-until", "2100-01-01", "--quota", "1GiB"]);
     let t = first();
     assert_eq!((t["price"]["amount"].as_str(), t["cost_per_month"]["amount"].as_str()), (Some("2.00"), Some("2.00")));
@@ -279,7 +279,7 @@ fn a_server_tells_its_price_its_quota_and_when_its_token_ends_until_a_person_say
     );
     let used = t["used_bytes"].as_u64().unwrap();
     assert_eq!((t["quota_bytes"].as_u64(), t["free_bytes"].as_u64()), (Some(1 << 30), Some((1 << 30) - used)));
-    assert!(!run(&["status"]).contains("lets this zone in until"));
+    assert!(!run(&["status"]).contains("access to target first expires on"));
     run(&["target", "set", "first", "--price", "", "--paid-until", "", "--quota", ""]);
     let t = first();
     assert_eq!((t["price"]["amount"].as_str(), t["quota_bytes"].as_u64()), (Some("4.096"), Some(3 << 30)));

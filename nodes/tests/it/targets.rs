@@ -77,7 +77,7 @@ fn an_evacuated_target_is_removed_without_loss() {
     b.says(1, &["target", "remove", "no-such"], "ZW-1304");
     // Two copies are wanted, and there are two targets: the third comes first.
     b.expect(0, &["target", "evacuate", "first"]);
-    assert!(b.expect(0, &["status"]).contains("is evacuated"), "all of it lies on the other one too");
+    assert!(b.expect(0, &["status"]).contains("has been evacuated"), "all of it lies on the other one too");
     b.expect(0, &["target", "evacuate", "first", "--undo"]);
     b.expect(0, &["target", "add", "three", "--name", "third"]);
     b.expect(0, &["target", "evacuate", "first"]);
@@ -222,10 +222,10 @@ fn a_target_whose_files_end_before_older_sectors_gets_all_that_is_short_and_is_n
     b.write("two/zoneward-limits.json", r#"{"format":1,"max_class_log2":22}"#);
     b.expect(0, &["source", "set", "src", "--copies", "2"]);
     b.write("src/b", "b");
-    b.says(3, &["backup"], "takes no files as long");
+    b.says(3, &["backup"], "exceed its file size limit");
     assert!(show_the_same(&b), "{:?}", targets(&b));
     // As it says.
-    b.says(3, &["backup", "--full"], "takes no files as long");
+    b.says(3, &["backup", "--full"], "exceed its file size limit");
     b.expect(0, &["forget", "1", "2", "--apply", "--now"]);
     b.expect(0, &["backup"]);
     fs::rename(b.path("one"), b.path("away")).unwrap();
@@ -286,8 +286,8 @@ fn a_check_names_the_files_of_listed_backups_that_went_with_a_target() {
     std::fs::rename(b.path("src/thesis"), b.path("away")).unwrap();
     b.expect(0, &["backup"]);
     for check in [&["check"][..], &["check", "--read-data"]] {
-        let said = b.says_all(5, check, &["these backups need it: 1", "src/thesis (backups 1; NO other copy)"]);
-        assert!(!said.contains("no damage") && !said.contains("backups 1, 2"), "{said}");
+        let said = b.says_all(5, check, &["these checkpoints need it: 1", "src/thesis (checkpoints 1; NO other copy)"]);
+        assert!(!said.contains("no damage") && !said.contains("checkpoints 1, 2"), "{said}");
     }
     b.expect(0, &["forget", "1", "--apply", "--now"]);
     b.says(0, &["check"], "no damage");
@@ -305,14 +305,14 @@ fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
     std::fs::remove_file(b.path("src/thesis")).unwrap();
     b.expect(0, &["backup"]);
     std::fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
-    let loss = "these backups have lost their list of files: 1";
+    let loss = "the file lists of these checkpoints are lost: 1";
     b.says_all(5, &["versions", "src/other"], &["zoneward restore 2:", loss]);
     b.says_all(5, &["find", "other"], &["src/other", loss]);
     b.says(5, &["versions", "src/thesis"], loss);
     b.says(5, &["restore", "src/thesis", "--to", "out"], loss);
     b.expect(0, &["restore", "src/other", "--to", "out"]);
     assert_eq!(std::fs::read(b.path("out/other")).unwrap(), b"in both");
-    b.says(5, &["check"], "the catalog of backup [1] cannot be read");
+    b.says(5, &["check"], "cannot read the catalog of checkpoint [1]");
     // It stays for its grace period, but nobody counts on it any more.
     b.expect(0, &["forget", "1", "--apply", "--owner"]);
     b.says(0, &["check"], "no damage");
@@ -331,7 +331,7 @@ fn a_disk_that_was_given_up_is_added_again_and_its_backups_count() {
     b.expect(0, &["target", "remove", "first", "--lose-copies"]);
     b.run(&["backup", "--allow-empty"]);
     fs::rename(b.path("mislaid"), b.path("disk")).unwrap();
-    b.says(0, &["target", "add", "disk", "--name", "found"], "counts on the target's old backups again");
+    b.says(0, &["target", "add", "disk", "--name", "found"], "uses the target's existing backup data again");
     b.expect(0, &["restore", "1", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("thesis")).unwrap(), b"the only copy");
     b.expect(0, &["backup", "--allow-empty"]);

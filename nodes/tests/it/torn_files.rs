@@ -76,7 +76,7 @@ fn a_torn_file_keeps_its_last_intact_version_and_is_restored_with_it() {
     b.says_all(
         3,
         &["restore", "latest", "--to", "all"],
-        &["vault.img: this file changed", "beside it: vault.img.intact-"],
+        &["vault.img: this file changed", "next to it: vault.img.intact-"],
     );
     has_both(&b.restored("all").join("dir"));
     let summary = b.json(&["restore", "src/dir/vault.img", "--to", "one"]);

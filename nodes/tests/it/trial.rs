@@ -123,7 +123,7 @@ fn the_zone_of_a_trial_takes_no_folder_of_the_user() {
 fn a_work_folder_that_cannot_be_made_is_named() {
     let b = Bench::new();
     b.write("src/mine", "mine");
-    let said = b.says_all(1, &["try", "--zone", "--work", "src/mine/work"], &["src/mine/work", "another --work"]);
+    let said = b.says_all(1, &["try", "--zone", "--work", "src/mine/work"], &["src/mine/work", "a different --work"]);
     assert!(!said.contains("rm -r"), "{said}");
 }
 

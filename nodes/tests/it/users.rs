@@ -176,7 +176,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     b.expect(0, &["schedule", "set", "others", "--cron", "0 3 * * 0", "--source", "bob"]);
     let was = kept(&b.path("src"));
     let said = b.expect(0, &["user", "export", "ann", "--to", "export"]);
-    assert!(said.contains("commands around") && !said.contains("hunter2"), "{said}");
+    assert!(said.contains("commands that run before and after") && !said.contains("hunter2"), "{said}");
     assert!(!b.path("zone/exports").exists() || fs::read_dir(b.path("zone/exports")).unwrap().next().is_none());
     // Nothing is written over, an export neither.
     b.says(4, &["user", "export", "ann", "--to", "export"], "ZW-1315");
@@ -184,10 +184,10 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     // The dry run compares the user's old and new rights, and changes nothing.
     let at = two.at("new");
     let said = two.there(4, &["user", "import", "export", "-n", "--at", &at]);
-    assert!(said.contains("ZW-1674") && said.contains("priorities up to 0: they had up to 7"), "{said}");
-    assert!(said.contains("priority 5 becomes 0"), "{said}");
+    assert!(said.contains("ZW-1674") && said.contains("priorities up to 0: previously up to 7"), "{said}");
+    assert!(said.contains("priority changes from 5 to 0"), "{said}");
     let said = two.there(4, &["user", "import", "export", "-n", "--grant"]);
-    assert!(said.contains("ZW-1684") && said.contains("something is at"), "{said}");
+    assert!(said.contains("ZW-1684") && said.contains("already exists and will not be overwritten"), "{said}");
     let said = two.there(0, &["user", "import", "export", "-n", "--grant", "--at", &at]);
     assert!(said.contains("gets here") && said.contains("schedule weekly") && said.contains("dry run"), "{said}");
     assert!(!b.path("new").exists() && !b.path("zone-b/imports").exists());
@@ -320,7 +320,7 @@ fn recover_opens_an_export_with_the_users_words_only() {
     let o = recover(&two.words);
     assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
     let said = crate::support::text(&o);
-    assert!(said.contains("it is an export of the user") && !said.contains("voters"), "{said}");
+    assert!(said.contains("this is an export for user") && !said.contains("quorum"), "{said}");
     same(&kept(&b.path("src")), &deep(&out));
     let mut c = two.command(&["check", "--read-data"]);
     exits(0, c.env("ZONEWARD_HOME", b.path("third")));
@@ -538,7 +538,7 @@ fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     b.expect(0, &["source", "remove", "src"]);
     two.export();
     let said = two.there(4, &["user", "import", "export", "-n", "--fewer-rights"]);
-    assert!(said.contains("something is at"), "{said}");
+    assert!(said.contains("already exists and will not be overwritten"), "{said}");
     two.there(0, &["user", "import", "export", "--fewer-rights", "--at", &two.at("new")]);
     assert_eq!(fs::read(b.path("new/file")).unwrap(), b"changed");
     let source = two.json(&["source", "ls"])["sources"][0].clone();

@@ -23,7 +23,7 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::support::{Bench, Disk, all_below, files_below, first_line, furnish, noise, settled};
 
-const MISSED: &str = "changes that raised no file event, and that this scan has found: ";
+const MISSED: &str = "changes found by this scan that raised no file event: ";
 const CACHE_TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55";
 
 /// A zone in this process, which holds its watches as a daemon does.
@@ -336,7 +336,7 @@ fn another_folder_or_mount_hints_at_everything_and_is_watched_from_then_on() {
     begins_anew("a mount that has gone");
     let Some(_share) = Disk::share(&b.path("old"), &b.path("two/share")) else { return };
     assert!(hints.take().is_all() && hints.take().is_all());
-    assert!(hints.blind().unwrap().english().contains("can change without telling"));
+    assert!(hints.blind().unwrap().english().contains("can change without notifying"));
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     let src = b.path("src");
     b.says_all(4, &["restore", "latest", src.to_str().unwrap(), "--to", "no"], &["ZW-1691", "--with-owner-key"]);
     assert!(!b.restored("no").join("same").exists());
-    b.says(3, &["restore", "latest", "--to", "some"], "only the owner's opens it");
+    b.says(3, &["restore", "latest", "--to", "some"], "only the owner key can decrypt it");
     let open = b.path("some").join(b.path("open").strip_prefix("/").unwrap());
     assert_eq!(tree(&open), tree(&b.path("open")));
     let wrong =
@@ -132,7 +132,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     b.write("src/newer", b"newer");
     let said = b.run(&["backup", "src"]);
     let said = text(&said);
-    assert!(said.contains("all of it was stored again"), "{said}");
+    assert!(said.contains("all its data was stored again"), "{said}");
     b.restores("anew", &["--with-owner-key"]);
     // Older checkpoints are there as well.
     b.expect(0, &["restore", "1", "--to", "first", "--with-owner-key"]);
@@ -162,7 +162,7 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
         before > 0 && before < data_copies(&state(&b)).len(),
         "what came after is forgotten, what was before is not"
     );
-    b.says(0, &["source", "forget-keys", "src"], "only the owner's key opens");
+    b.says(0, &["source", "forget-keys", "src"], "only the owner's key can decrypt");
     assert_eq!(open(&b), 0);
     // System data of before, which held those keys, cannot be opened by the zone either once it is replaced.
     let s = state(&b);
@@ -174,7 +174,7 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
         b.expect(0, &["backup"]);
     }
     assert_eq!(with_keys(&state(&b)), 0);
-    b.says(0, &["prune"], "only the owner can read");
+    b.says(0, &["prune"], "can be read only by the owner");
     b.restores("all", &["--with-owner-key"]);
     // Nothing of it goes back in place without the owner's key, and that is said before anything is touched.
     let here = tree(&b.path("src"));
@@ -187,7 +187,7 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
     b.expect(0, &["rollback", "--release", "--apply"]);
     assert_eq!(tree(&b.path("src")), here);
     // Back again: only what comes from now on.
-    b.says(0, &["source", "set", "src", "--zone-readable"], "stays as it is");
+    b.says(0, &["source", "set", "src", "--zone-readable"], "its earlier data is unchanged");
     b.expect(0, &["backup", "--full"]);
     b.expect(0, &["restore", "latest", "--to", "readable"]);
     assert_eq!(tree(&b.restored("readable")), tree(&b.path("src")));
@@ -302,7 +302,7 @@ fn a_damaged_copy_is_marked_and_never_relayed() {
         // A byte that changes now is found without any key, by the reading of all and by that of parts.
         let victim = file_of(&b, &now, &here[0]);
         crate::support::flip_at(&victim, 4096 + 100);
-        b.says(5, &["check", "--read-data"], "piece 1 of its stored bytes");
+        b.says(5, &["check", "--read-data"], "piece 1 of its stored data");
     }
 }
 
@@ -329,7 +329,7 @@ fn daemons_audit_without_a_key_and_heal_by_relaying() {
     let damaged = until("the flipped byte is found", || {
         copies(&b).into_iter().find(|c| c["id"] == victim.id.to_string().as_str() && c["state"] == "damaged")
     });
-    assert!(damaged["trouble"].as_str().unwrap().contains("stored bytes"), "{damaged}");
+    assert!(damaged["trouble"].as_str().unwrap().contains("its stored data differs"), "{damaged}");
     until("a copy is relayed in its place", || {
         let stored: Vec<Value> = copies(&b).into_iter().filter(|c| c["state"] == "stored").collect();
         (stored.len() == 2 && stored.iter().any(|c| !c["relayed"].is_null())).then_some(())

@@ -5,7 +5,7 @@ use std::fs;
 use super::Owner;
 use crate::support::{copy_all, exits};
 
-const MAYBE_OLDER: &str = "it may be an older copy";
+const MAYBE_OLDER: &str = "no record that it was restored on its new node";
 
 /// A burnt device, and in `stick` a copy of `src` from before `change` and the last backup.
 fn burnt_with_older_copy(o: Owner, change: &str) -> Owner {
@@ -29,7 +29,7 @@ fn finish_and_follow_advice(o: &Owner, differences: &str, refusal: &str) {
     for backup in [&["backup", "src"][..], &["backup", "src", "--full"], &["backup", "src", "--differential"]] {
         o.b.says(4, backup, refusal);
     }
-    let advice = said.split_once("type now: zoneward ").unwrap().1.lines().next().unwrap();
+    let advice = said.split_once("run this now: zoneward ").unwrap().1.lines().next().unwrap();
     assert_eq!(o.run_with(&o.words, &Vec::from_iter(advice.split(' '))).0, 0);
     for name in crate::support::names(&o.b.path("burnt")) {
         assert_eq!(fs::read(o.b.path("src").join(&name)).unwrap(), fs::read(o.b.path("burnt").join(name)).unwrap());
@@ -42,7 +42,7 @@ fn an_older_copy_that_is_moved_into_place_is_named_and_not_backed_up() {
     let o = burnt_with_older_copy(Owner::new(), "src/a");
     o.recover(0, &["--target", "one", "--to", "out"]);
     fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    finish_and_follow_advice(&o, "Missing files: 0. Changed files: 1", "older than the stored ones");
+    finish_and_follow_advice(&o, "Missing files: 0. Changed files: 1", "older than the backed-up versions");
 }
 
 #[ignore = "slow"]
@@ -51,7 +51,7 @@ fn an_older_copy_that_only_lacks_the_newest_file_is_not_backed_up() {
     let o = burnt_with_older_copy(Owner::new(), "src/c");
     o.recover(0, &["--target", "one", "--state-only"]);
     fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    finish_and_follow_advice(&o, "Missing files: 1. Changed files: 0", "are not back");
+    finish_and_follow_advice(&o, "Missing files: 1. Changed files: 0", "have not been restored on its new node");
 }
 
 #[ignore = "slow"]
@@ -61,7 +61,7 @@ fn an_older_copy_without_its_times_is_not_backed_up() {
     o.recover(0, &["--target", "one", "--state-only"]);
     exits(0, std::process::Command::new("cp").args(["-r", "stick", "src"]).current_dir(o.b.path("")));
     o.b.expect(0, &["restore", "latest", "--in-place", "--overwrite", "if-newer"]);
-    finish_and_follow_advice(&o, "Changed files: 1", "have lost their times");
+    finish_and_follow_advice(&o, "Changed files: 1", "have lost their original timestamps");
 }
 
 #[ignore = "slow"]
@@ -71,7 +71,7 @@ fn an_older_copy_that_a_restore_leaves_alone_is_not_backed_up() {
     o.recover(0, &["--target", "one", "--state-only"]);
     fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
     o.b.expect(0, &["restore", "latest", "--in-place", "--overwrite", "never"]);
-    finish_and_follow_advice(&o, "Changed files: 1", "older than the stored ones");
+    finish_and_follow_advice(&o, "Changed files: 1", "older than the backed-up versions");
 }
 
 #[ignore = "slow"]
@@ -109,7 +109,7 @@ fn a_clone_of_an_older_disk_is_named_by_its_first_backup() {
     fs::remove_file(o.b.path("src/c")).unwrap();
     o.recover(0, &["--finish"]);
     o.b.says(0, &["backup", "src"], MAYBE_OLDER);
-    o.b.says(0, &["restore", "latest", "--to", "out"], "may be an older copy since backup");
+    o.b.says(0, &["restore", "latest", "--to", "out"], "may be an outdated copy since checkpoint");
     let issue = || o.b.status()["troubles"].as_array().unwrap().iter().find(|it| it["kind"] == "maybe-older").cloned();
     for command in issue().unwrap()["commands"].as_array().unwrap() {
         o.b.expect(0, &Vec::from_iter(command.as_str().unwrap().split(' ').skip(1)));

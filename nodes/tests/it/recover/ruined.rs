@@ -32,15 +32,15 @@ fn undo(o: &Owner) -> String {
 fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
     let o = after_corruption();
     o.b.says(0, &["rollback", "3"], &undo(&o));
-    assert!(!o.b.expect(0, &["rollback", "2"]).contains("ruined"));
+    assert!(!o.b.expect(0, &["rollback", "2"]).contains("look encrypted"));
     o.b.expect(0, &["user", "add", "ann", "--source", "src"]);
     o.b.expect(0, &["user", "key", "ann", "--kit", "ann.html"]);
     o.b.says(0, &["user", "export", "ann", "--to", "export"], &undo(&o));
     wipe(&o);
     let listed = o.recover(0, &["--target", "one", "--list"]);
     assert!(listed.contains(&undo(&o)) && listed.contains("--checkpoint 2"), "{listed}");
-    assert!(!o.recover(0, &["--target", "one", "--checkpoint", "2", "--to", "good"]).contains("ruined"));
-    assert!(!o.recover(0, &["--only", "photos", "--to", "part"]).contains("ruined"));
+    assert!(!o.recover(0, &["--target", "one", "--checkpoint", "2", "--to", "good"]).contains("look encrypted"));
+    assert!(!o.recover(0, &["--only", "photos", "--to", "part"]).contains("look encrypted"));
     assert!(o.recover(0, &["--to", "out"]).contains(&undo(&o)));
     o.b.expect(0, &["undo", "src", "--to", "mended"]);
     assert_eq!(letters::readable(&o.b.path("mended")), 30);
@@ -48,13 +48,13 @@ fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
     for way in [&["--in-place", "--yes"][..], &["--rest"]] {
         let said = o.recover(0, way);
         assert!(
-            said.contains("came back with files") && said.contains(&undo(&o)) && !said.contains("as before"),
+            said.contains("was restored with files") && said.contains(&undo(&o)) && !said.contains("working normally again"),
             "{said}"
         );
         assert_eq!(letters::readable(&o.b.path("src")), 70);
     }
     let status = o.b.expect(0, &["status", "--all"]);
-    assert_eq!(status.matches("look ruined").count(), 1, "{status}");
+    assert_eq!(status.matches("look encrypted or damaged").count(), 1, "{status}");
     o.b.expect(0, &["undo", "src", "--apply"]);
     o.b.says(0, &["recover", "--rest"], "nothing is left");
 
@@ -77,9 +77,9 @@ fn a_person_is_asked_also_after_an_unsigned_answer() {
         recover.env_remove("ZONEWARD_PASSPHRASE");
         let mut person = Terminal::start(recover);
         person.type_secret("24 words", &o.words);
-        person.between("their good versions?", "[y/N]");
+        person.between("Restore the good versions", "[y/N]");
         person.type_line(answer);
-        person.between(if answer == "y" { "works as before" } else { "came back with files" }, "\r");
+        person.between(if answer == "y" { "working normally again" } else { "was restored with files" }, "\r");
         assert_eq!(person.exit_code(), Some(0));
         assert_eq!(letters::readable(&o.b.path("src")), readable);
         assert!(o.b.path("src/later").exists());
@@ -110,7 +110,7 @@ fn corruption_that_only_moments_hold_gets_a_row() {
     assert!(o.recover(0, &["--target", "one", "--list"]).contains(&undo(&o)));
     fs::remove_file(o.b.path("closed")).unwrap();
     let said = o.recover(0, &["--target", "one", "--in-place", "--yes"]);
-    assert!(said.contains("this moment of") && said.contains(&undo(&o)) && !said.contains("as before"), "{said}");
+    assert!(said.contains("this recovery point of") && said.contains(&undo(&o)) && !said.contains("working normally again"), "{said}");
     assert!(o.b.status()["not_back"].to_string().contains("#ruined"));
     o.b.expect(0, &["undo", "src", "--apply"]);
     assert_eq!(letters::readable(&src), 100);

@@ -110,7 +110,7 @@ fn a_cut_prune_that_has_lost_a_sector_begins_anew() {
     for point in ["seal-recorded:after:2", "store-rewrite:before:1"] {
         let b = with_waste();
         fs::remove_file(killed(&b, point).first().unwrap()).unwrap();
-        assert!(b.expect(0, &PRUNE).contains("the earlier prune is given up"));
+        assert!(b.expect(0, &PRUNE).contains("the earlier prune was abandoned"));
         assert_pruned(&b);
     }
 }
@@ -134,7 +134,7 @@ fn a_cut_prune_misses_a_write_only_sector_too() {
     let b = with_waste();
     b.expect(0, &["source", "set", "src", "--write-only"]);
     fs::remove_file(killed(&b, "seal-recorded:after:2").first().unwrap()).unwrap();
-    assert!(b.expect(0, &PRUNE).contains("the earlier prune is given up"));
+    assert!(b.expect(0, &PRUNE).contains("the earlier prune was abandoned"));
     b.restores("out", &["--with-owner-key"]);
 }
 
@@ -161,7 +161,7 @@ fn a_cut_prune_does_not_hold_up_an_evacuation() {
     b.expect(0, &["target", "evacuate", "first"]);
     b.expect(0, &["backup"]);
     b.expect(0, &["target", "remove", "first"]);
-    assert!(!b.expect(0, &PRUNE).contains("given up"));
+    assert!(!b.expect(0, &PRUNE).contains("abandoned"));
     b.restores("out", &[]);
 }
 
@@ -186,7 +186,7 @@ fn a_cut_prune_whose_target_fills_up_meanwhile_ends_in_rounds() {
     b.write("src/back-again", noise(5, PHOTO));
     b.expect(0, &["backup"]);
     assert!(fs::write(disk.path().join("other"), vec![1; 48 << 20]).is_err());
-    b.says(0, &[&PRUNE[..], &["--owner"]].concat(), "the earlier prune is given up");
+    b.says(0, &[&PRUNE[..], &["--owner"]].concat(), "the earlier prune was abandoned");
     assert_pruned(&b);
     drop(disk);
 }

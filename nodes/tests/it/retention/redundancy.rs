@@ -94,7 +94,7 @@ fn a_prune_leaves_alone_what_an_absent_or_paused_target_has_and_names_that_targe
         } else {
             unplug(&b, "b");
         }
-        assert!(text(&b.run(&PRUNE)).contains("once target b can take"));
+        assert!(text(&b.run(&PRUNE)).contains("once target b accepts"));
         assert_eq!(photos_on(&b, "a"), 12);
         assert!(awaited(&b).unwrap().contains("\"b\""));
         if is_paused {
@@ -185,7 +185,7 @@ fn rotating_disks_get_their_space_back_within_one_rotation_beside_a_permanent_ta
     ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
     add_waste(&b);
     unplug(&b, "b");
-    b.says(0, &PRUNE, "the prune waits until target b has");
+    b.says(0, &PRUNE, "the prune is waiting until target b has");
     assert!(awaited(&b).unwrap().contains("\"b\""));
     b.expect(0, &["backup"]);
     for (out, back) in [("a", "b"), ("b", "a")] {
@@ -282,7 +282,7 @@ fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back
 
     let found = issue(&b, "replaced-data-kept").unwrap();
     assert_eq!(found["commands"][0].as_str().unwrap().rsplit_once(" check ").unwrap().1, "--with-owner-key");
-    assert!(text(&b.run(&["check", "--with-owner-key"])).contains("backups repaired"));
+    assert!(text(&b.run(&["check", "--with-owner-key"])).contains("checkpoints repaired"));
     let state = zoneward_zone::Zone::open(&b.path("zone")).unwrap().state().clone();
     assert!(state.gone().iter().all(|lost| state.checkpoints[&state.sectors[lost].checkpoint].seq == 5));
     // Only the dead disk had the backup that followed the prune.

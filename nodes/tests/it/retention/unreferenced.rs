@@ -212,14 +212,14 @@ fn nothing_is_freed_on_a_target_whose_head_or_system_data_cannot_be_read() {
     let head = pointer(&b, "a");
     let good = fs::read(&head).unwrap();
     fs::write(&head, "damaged").unwrap();
-    b.says(3, &APPLY, "its head is damaged");
+    b.says(3, &APPLY, "its head record is damaged");
     fs::remove_file(&head).unwrap();
-    b.says(3, &APPLY, "its head cannot be read");
+    b.says(3, &APPLY, "cannot read its head record");
     fs::write(&head, good).unwrap();
     for file in files(&b, "a").into_iter().filter(|file| *file != left) {
         fs::remove_file(file).unwrap();
     }
-    b.says_all(3, &APPLY, &["was skipped", "cannot be read"]);
+    b.says_all(3, &APPLY, &["was skipped", "intact copy of the newest zone metadata"]);
     assert!(left.exists());
 }
 
@@ -238,7 +238,7 @@ fn a_file_that_cannot_be_read_is_kept() {
 fn a_zone_below_level_6_is_told_to_upgrade() {
     let mut b = Bench::at_previous_level();
     b.expect(0, &["init", "--target", "a"]);
-    b.says(4, &APPLY, "once all devices run this release");
+    b.says(4, &APPLY, "once all nodes run this release");
     b.switch = None;
     b.expect(0, &["zone", "upgrade"]);
     b.says(0, &APPLY, "no unreferenced sectors");

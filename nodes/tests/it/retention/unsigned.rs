@@ -58,7 +58,7 @@ fn shorter_rules_are_told_and_delete_nothing_until_the_owner_signs_them() {
     b.says(0, &["forget", "--apply"], "former rules");
     assert_eq!(kept(&b), [1, 2, 3, 4]);
 
-    follow(&b, &b.says(code, &["status"], "still count for 30 d"), "if that was you: ");
+    follow(&b, &b.says(code, &["status"], "still applies for 30 d"), "if that was you: ");
     b.expect(0, &["backup"]);
     assert!(!kept(&b).contains(&2));
     hears(&b, "heard", &[]);
@@ -71,7 +71,7 @@ fn the_command_in_a_notice_undoes_the_change() {
     stranger(&b, "forget 2 1 --apply");
     follow(&b, &hears(&b, "heard", &["backups-forgotten"]), "");
     stranger(&b, "retention set --keep-moments 1h");
-    assert!(!follow(&b, &hears(&b, "heard", &["moments-shortened"]), "").contains("still count"));
+    assert!(!follow(&b, &hears(&b, "heard", &["moments-shortened"]), "").contains("still applies"));
 
     b.expect(0, &["tag", "1", "2", "--add", "tax"]);
     b.expect(0, &["retention", "set", "--keep-last", "1", "--keep-tag", "tax"]);

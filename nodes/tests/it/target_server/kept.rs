@@ -65,14 +65,14 @@ pub fn deleted_backups_come_back(b: &Bench, url: &str, login: &str, stored: impl
     let refusal = b.expect(1, &["undelete", "1"]);
     let was = stored();
     let list = follow(b, &refusal);
-    assert!(list.contains("backup 1 (") && !list.contains("warning"), "{list}");
+    assert!(list.contains("checkpoint 1 (") && !list.contains("warning"), "{list}");
     let said = follow(b, &follow(b, &b.expect(0, &["target", "ls"])));
     assert!(!said.contains("warning"), "{said}");
     assert_same(&b.path("good"), &b.restored("advised"));
-    b.says(0, &["recover", "--kept", "--to", "newest"], "an intruder may have made");
+    b.says(0, &["recover", "--kept", "--to", "newest"], "an intruder may have created");
     assert_same(&b.path("src"), &b.restored("newest"));
-    b.says(1, &["recover", "--kept", "--at", "2020-01-01", "--to", "none"], "no state of the zone from before");
-    b.says(1, &["recover", "--kept", "--at", &before, "--checkpoint", "2", "--to", "none"], "no kept backup");
+    b.says(1, &["recover", "--kept", "--at", "2020-01-01", "--to", "none"], "no zone metadata from before");
+    b.says(1, &["recover", "--kept", "--at", &before, "--checkpoint", "2", "--to", "none"], "no retained checkpoint");
     assert_eq!(stored(), was);
     b.expect(0, &["check", "--read-data"]);
 
@@ -140,8 +140,8 @@ fn a_folder_says_that_it_keeps_nothing() {
     let b = Bench::new();
     b.write("src/letter", "good");
     b.init_and_back_up();
-    b.says(1, &["recover", "--kept"], "only a target server or a bucket with versions");
-    b.says_all(0, &["recover", "--kept", "--target", "first"], &["keeps no deleted data", "backup 1 ("]);
+    b.says(1, &["recover", "--kept"], "only a target server or a bucket with versioning");
+    b.says_all(0, &["recover", "--kept", "--target", "first"], &["retains no deleted data", "checkpoint 1 ("]);
     b.expect(2, &["recover", "--kept", "--in-place"]);
     b.expect(2, &["recover", "--target", "target", "--at", "2h ago", "--in-place"]);
     b.expect(2, &["recover", "--target", "target", "--at", "2h ago", "--to", "out"]);
