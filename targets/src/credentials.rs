@@ -193,7 +193,7 @@ mod tests {
             ("{“user”: “hunter2”}".as_bytes(), "curly"),
             (b"{\n\"user\": \"hunter2\",\n}", "line 3"),
             (b"{\"user\": \"hunter2\xe9\"}", "not UTF-8"),
-            (b"user = hunter2", "not a JSON object"),
+            (b"user = hunter2", "must be a JSON object"),
         ] {
             let said = Credentials::from_file(saved).unwrap_err().to_string();
             assert!(said.contains(cause) && !said.contains("hunter2"), "{said}");

@@ -364,7 +364,7 @@ mod tests {
         let e = TargetError::from_io(Op::Seal, "sector 12", io::Error::from_raw_os_error(28));
         assert_eq!(
             e.to_string(),
-            "cannot seal sector 12: the target is full. Free some room on it, or add another target"
+            "cannot seal sector 12: the target is full. Free some space on it, or add another target"
         );
         assert!(std::error::Error::source(&e).is_some());
         let told = |e: TargetError| e.on("file:///disk").to_string();
@@ -373,9 +373,9 @@ mod tests {
             TargetError::Unplugged { op: Op::OpenTarget, what: what.into(), reason: reason.into() }.to_string()
         };
         assert!(away("file:///disk", "it is empty").ends_with("Plug in or mount its disk, then try again"));
-        assert!(away("s3://host/b", NO_BUCKET).ends_with("Make the bucket, then try again"));
+        assert!(away("s3://host/b", NO_BUCKET).ends_with("Create the bucket, then try again"));
         assert!(!away("webdav://host/b", "it holds no marker").contains("disk"));
         let named = TargetError::NotFound { op: Op::OpenTarget, what: "file:///disk".into() };
-        assert_eq!(told(named), "cannot open the target file:///disk: the target does not hold it");
+        assert_eq!(told(named), "cannot open the target file:///disk: it is not on the target");
     }
 }

@@ -267,7 +267,7 @@ fn extents_in_earlier_parts_must_all_be_there_and_stand_alone() {
         (&[list, list, &file("b", 1)], "do not add up"),
         (&[list, list, &file("b", 3)], "is missing"),
         (&[list, list, &file("b", 0)], "is missing"),
-        (&[list, &(list.to_owned() + &dir), &file("b", 2)], "has an entry"),
+        (&[list, &(list.to_owned() + &dir), &file("b", 2)], "contains an entry"),
         (&[list, list, &(dir.clone() + &file("b", 2))], "only the first entry"),
         (&[list, list, &line("b", "\"t\":\"d\",\"c\":2")], "does not have"),
     ] {

@@ -50,16 +50,16 @@ async fn each_kind_of_invalid_frame_gets_its_own_refusal() {
         (frame(4, 9, b"abc"), CallStatus::WrongVersion, "version 9"),
         (frame(8, 1, b"abc"), CallStatus::BadFrame, "reserved"),
         (frame(19, 0xff, b"abc"), CallStatus::TooLarge, "over the limit of 4194304"),
-        (frame(6, 0xee, b"abc"), CallStatus::UnknownKind, "kind"),
+        (frame(6, 0xee, b"abc"), CallStatus::UnknownKind, "calls of type"),
         (frame(15, 0xff, b"abc"), CallStatus::BadFrame, "deadline"),
         (frame(16, 3, b"ab"), CallStatus::BadFrame, "in the middle"),
-        (frame(16, 3, b"abcd"), CallStatus::BadFrame, "follow the body"),
+        (frame(16, 3, b"abcd"), CallStatus::BadFrame, "data after the body"),
         (b"zw".to_vec(), CallStatus::BadFrame, "in the middle"),
         (good[..10].to_vec(), CallStatus::BadFrame, "in the middle"),
         ([b"zwbo\x02\0".as_slice(), &[0; 58]].concat(), CallStatus::WrongVersion, "version 2"),
         ([b"zwbo\x01\0".as_slice(), &[0xff; 58]].concat(), CallStatus::BadFrame, "reserved"),
         ([b"zwbo\x01\0\x01\0".as_slice(), &[0; 55], &[0xff]].concat(), CallStatus::TooLarge, "bulk stream"),
-        (b"zwhi".repeat(18), CallStatus::BadFrame, "hello"),
+        (b"zwhi".repeat(18), CallStatus::BadFrame, "a second handshake"),
     ];
     for (bytes, status, text) in cases {
         let refusal = ask(&connection, &bytes).await.unwrap().unwrap_err();
@@ -93,8 +93,8 @@ async fn a_bulk_stream_ends_with_its_mark_or_in_an_error() {
         (b"", "UnexpectedEof: the sender stopped after 0 of 3 bytes"),
         (b"abc", "UnexpectedEof: the sender stopped after 3 of 3 bytes"),
         (b"abczwb", "UnexpectedEof"),
-        (b"abcdzwbe", "InvalidData: bytes follow"),
-        (b"abczwbez", "InvalidData: bytes follow"),
+        (b"abcdzwbe", "InvalidData: unexpected data after the last byte"),
+        (b"abczwbez", "InvalidData: unexpected data after the last byte"),
     ];
     for (bytes, text) in cases {
         let refusal = ask(&connection, &[&open[..], bytes].concat()).await.unwrap().unwrap_err();
@@ -174,9 +174,9 @@ async fn invalid_answers_are_errors_for_the_caller() {
         (b"zwrs\x07\0\0\0\0\0\0\0\0\0\0\0".to_vec(), "version 7"),
         (b"zwrs\x01\0\xff\0\0\0\0\0\0\0\0\0".to_vec(), "unknown status"),
         (b"zwrs\x01\0\0\0\0\0\0\0\x05\0\0\0abc".to_vec(), "in the middle"),
-        (b"zwrs\x01\0\0\0\0\0\0\0\x01\0\0\0abc".to_vec(), "follow the body"),
+        (b"zwrs\x01\0\0\0\0\0\0\0\x01\0\0\0abc".to_vec(), "data after the body"),
         (vec![], "in the middle"),
-        (vec![0xff; 100], "does not speak"),
+        (vec![0xff; 100], "does not use this protocol"),
     ];
     for (answer, text) in cases {
         let addr = liar(&them, &us, answer).await;

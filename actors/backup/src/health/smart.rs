@@ -159,12 +159,12 @@ mod tests {
         let ata = |name: &str, raw: &str| json!({"ata_smart_attributes": {"table": [{"name": name, "raw": {"string": raw}}]}});
         let nvme = |errors: u8, used: u8| json!({"nvme_smart_health_information_log": {"media_errors": errors, "percentage_used": used}});
         for (answer, wanted) in [
-            (json!({"smart_status": {"passed": false}}), "own health check"),
-            (ata("Current_Pending_Sector", "8"), "not read 8"),
-            (ata("Reallocated_Sector_Ct", "72 (0 3)"), "replaced 72"),
-            (json!({"scsi_grown_defect_list": 56}), "replaced 56"),
-            (nvme(7, 3), "not read 7"),
-            (nvme(0, 100), "all the writes"),
+            (json!({"smart_status": {"passed": false}}), "SMART health check"),
+            (ata("Current_Pending_Sector", "8"), "8 unreadable"),
+            (ata("Reallocated_Sector_Ct", "72 (0 3)"), "reallocated 72"),
+            (json!({"scsi_grown_defect_list": 56}), "reallocated 56"),
+            (nvme(7, 3), "7 unreadable"),
+            (nvme(0, 100), "write endurance"),
         ] {
             assert!(sign(&answer).is_some_and(|why| why.english().contains(wanted)), "{answer}");
         }

@@ -227,7 +227,7 @@ fn a_check_names_a_target_without_the_owners_key() {
     assert!(
         findings
             .iter()
-            .any(|f| f.target == Some(target.id()) && f.what.english().contains("no sealed key of the owner")),
+            .any(|f| f.target == Some(target.id()) && f.what.english().contains("lacks the encrypted owner key")),
         "{findings:?}"
     );
 }

@@ -274,7 +274,7 @@ mod tests {
         std::fs::write(dir.join("b.json"), "{").unwrap();
         let failed = sweep(home.path());
         assert_eq!(failed.len(), 2, "{failed:?}");
-        assert!(failed[0].english().contains("/etc is not a snapshot that Zoneward made"), "{failed:?}");
+        assert!(failed[0].english().contains("/etc is not a snapshot created by Zoneward"), "{failed:?}");
         assert!(Path::new("/etc").is_dir() && dir.join("a.json").exists() && dir.join("b.json").exists());
     }
 }

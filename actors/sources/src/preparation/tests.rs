@@ -85,7 +85,7 @@ fn the_command_after_runs_whatever_happens() {
     let place = Fixture::new(hooks("echo no room >&2; exit 9"));
     let e = place.ready(false).unwrap_err();
     assert!(matches!(&e, ZoneError::Hook { what: "before", .. }), "{e:?}");
-    assert!(e.to_string().ends_with("failed: it ended with exit code 9: no room"), "{e}");
+    assert!(e.to_string().ends_with("failed: it exited with code 9: no room"), "{e}");
     assert_eq!(place.log(), format!("before  attic {ID}\nafter failed attic {ID}\n"));
     // The source's reader panics or returns early.
     let place = Fixture::new(hooks("true"));
@@ -102,7 +102,7 @@ fn the_command_after_runs_whatever_happens() {
     let mut ready = after.ready(false).unwrap();
     ready.end(HookOutcome::Read);
     assert_eq!(ready.failed, 1);
-    assert_eq!(ready.notes, ["the command after it failed: it ended with exit code 3"]);
+    assert_eq!(ready.notes, ["its --after command failed: it exited with code 3"]);
 }
 
 #[test]

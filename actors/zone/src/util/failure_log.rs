@@ -125,6 +125,6 @@ mod tests {
         let about_a_file = ZoneError::Source { path, source: source() };
         assert!(!LoggedError(&about_a_file).to_string().contains("diary"));
         let other = ZoneError::NoTarget("all are paused".into());
-        assert!(LoggedError(&other).to_string().ends_with("no target can take a sector: all are paused"));
+        assert!(LoggedError(&other).to_string().ends_with("no target can store a sector: all are paused"));
     }
 }

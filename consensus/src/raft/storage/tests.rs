@@ -203,7 +203,7 @@ fn an_entry_of_an_unknown_level_stops_the_node_and_a_refusal_does_not() {
         assert_eq!((replies[1].revision, &replies[1].refused), (1, &None));
         assert_eq!(replies[2].refused.as_ref().unwrap().code.as_str(), "zone_exists");
         let stopped = node.apply(log[3..].to_vec()).await.unwrap_err();
-        assert!(stopped.to_string().contains("use a newer one"), "{stopped}");
+        assert!(stopped.to_string().contains("use a newer version"), "{stopped}");
         assert_eq!(node.applied_state().await.unwrap().0, Some(id(2)), "it is not skipped");
     });
 }

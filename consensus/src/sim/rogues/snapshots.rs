@@ -93,7 +93,7 @@ impl Zone {
         }
         super::until("the node stops", || victim.metrics().stopped.is_some()).await;
         let (said, sender) = (victim.metrics().stopped.unwrap_or_default(), &real.nodes[&leader.node()].name);
-        self.demand(said.contains(&format!("the state that {sender} sent is refused")), "A1", || said.clone());
+        self.demand(said.contains(&format!("the state sent by {sender} was rejected")), "A1", || said.clone());
         self.cluster.crash(number.into()).await;
         self.start(number).await;
     }

@@ -59,7 +59,7 @@ fn a_checkpoint_without_the_one_that_it_builds_on_is_damage() {
     let key = rows::key(&StateRow::Checkpoint(s::checkpoint(2)));
     store.ledger.write(Durability::Immediate, |batch| batch.put_rows([(key, None)])).unwrap();
     let opened = Store::open_on(Trial::of(disk.disk().live.clone()));
-    assert!(opened.unwrap_err().to_string().contains("backup 3 does not fit"));
+    assert!(opened.unwrap_err().to_string().contains("checkpoint 3 is inconsistent"));
 }
 
 #[test]

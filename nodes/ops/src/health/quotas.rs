@@ -275,12 +275,12 @@ mod tests {
         assert_eq!(
             line(&o).unwrap(),
             "quota 2.00 TiB; grows 1.00 GiB a day, full in about 10 days at this rate; \
-             5.49 EUR/TiB/month: 2.75 EUR a month at this size; paid until 2027-03-01: renew in 1 day"
+             5.49 EUR/TiB/month: 2.75 EUR a month at this size; paid until 2027-03-01: renew within 1 day"
         );
         let told = concerns("cloud", &o);
         assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].contains("paid until 2027-03-01: renew it in 1 day"), "{told:?}");
-        assert!(told[1].contains("full in about 10 days") && told[1].contains("10.0 GiB are left"), "{told:?}");
+        assert!(told[0].contains("paid until 2027-03-01: renew it within 1 day"), "{told:?}");
+        assert!(told[1].contains("full in about 10 days") && told[1].contains("(10.0 GiB free)"), "{told:?}");
         let over = TargetOutlook { renew_in_days: Some(-3), full_in_days: Some(30), ..outlook() };
         assert!(line(&over).unwrap().english().ends_with("WAS PAID UNTIL 2027-03-01"));
         assert!(matches!(&concerns("x", &over)[..], [one] if one.contains("was paid until 2027-03-01, 3 days ago")));

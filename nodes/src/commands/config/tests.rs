@@ -203,23 +203,23 @@ fn every_stored_field_is_a_key_or_known_as_none() {
 #[test]
 fn a_mistake_is_named_with_its_line() {
     for (text, line, cause) in [
-        ("[zone]\nname = home", 2, "this is no TOML"),
-        ("[zone]\nname = “home”", 2, "this is no TOML"),
+        ("[zone]\nname = home", 2, "this is not valid TOML"),
+        ("[zone]\nname = “home”", 2, "this is not valid TOML"),
         ("[zone]\nname = 'a'\nname = 'b'", 3, "duplicate key"),
-        ("\n[[sources]]\npath = '/a'", 2, "there is no table \"sources\""),
+        ("\n[[sources]]\npath = '/a'", 2, "unknown table \"sources\""),
         ("\n\n[source]\npath = '/a'", 3, "write this table as [[source]]"),
         ("[[retention]]\nkeep-last = 1", 1, "write this table as [retention]"),
-        ("[[source]]\npath = '/a'\n[[source]]\npath = '/b'\nPriority = 1", 5, "no key \"Priority\""),
+        ("[[source]]\npath = '/a'\n[[source]]\npath = '/b'\nPriority = 1", 5, "unknown key \"Priority\""),
         ("[[source]]\npath = '/a'\npriority = 51", 3, "51 is not in"),
-        ("[[source]]\npath = ['/a', '/b']", 2, "path takes one value"),
+        ("[[source]]\npath = ['/a', '/b']", 2, "path takes a single value"),
         ("[[source]]\npath = '/a'\nshared = 'perhaps'", 3, "shared takes true or false"),
-        ("[[source]]\npath = '/a'\nbefore = { run = 'x' }", 3, "takes no table"),
-        ("[[source]]\npath = '/a'\nalso-exclude = 'x'", 3, "no key"),
-        ("[retention]\n\ngrace = '30m'", 3, "m can mean two things"),
+        ("[[source]]\npath = '/a'\nbefore = { run = 'x' }", 3, "cannot be a table"),
+        ("[[source]]\npath = '/a'\nalso-exclude = 'x'", 3, "unknown key"),
+        ("[retention]\n\ngrace = '30m'", 3, "m is ambiguous"),
         ("[[notify]]\nname = 'a'", 1, "needs the key kind"),
-        ("[[notify]]\nname = 'a'\nkind = 'fax'", 3, "there is no kind"),
+        ("[[notify]]\nname = 'a'\nkind = 'fax'", 3, "unknown kind"),
         ("[[notify]]\nkind = 'slack'\nurl = 'https://chat.example/hunter2'", 3, "url-file"),
-        ("[[target]]\nname = 'a'\npassword = hunter2", 3, "this is no TOML"),
+        ("[[target]]\nname = 'a'\npassword = hunter2", 3, "this is not valid TOML"),
     ] {
         let said = SettingsFile::parse("zone.toml".into(), "/".into(), text).err().unwrap().to_string();
         assert!(said.contains(&format!("zone.toml, line {line}: ")) && said.contains(cause), "{text}: {said}");

@@ -229,9 +229,9 @@ mod tests {
         let limit = Duration::from_secs(60);
         assert_eq!(run(&mut sh("echo here; pwd"), limit, None).unwrap(), b"here\n/\n");
         let text = |c: &str| run(&mut sh(c), limit, None).unwrap_err().to_string();
-        assert_eq!(text("echo why >&2; exit 7"), "it ended with exit code 7: why");
-        assert_eq!(text("echo why; exit 1"), "it ended with exit code 1: why");
-        assert_eq!(text("kill -9 $$"), "signal 9 ended it");
+        assert_eq!(text("echo why >&2; exit 7"), "it exited with code 7: why");
+        assert_eq!(text("echo why; exit 1"), "it exited with code 1: why");
+        assert_eq!(text("kill -9 $$"), "it was terminated by signal 9");
         let missing = run(&mut Command::new("/no/such/program"), limit, None).unwrap_err();
         assert!(matches!(missing, RunError::Start { .. }), "{missing:?}");
     }
@@ -240,7 +240,7 @@ mod tests {
     fn last_output_is_reported_though_a_child_keeps_the_pipe_open() {
         let limit = Duration::from_secs(60);
         let said = run(&mut sh("sleep 600 & echo $! >&2; exit 7"), limit, None).unwrap_err().to_string();
-        let left = said.strip_prefix("it ended with exit code 7: ").unwrap_or_else(|| panic!("{said}"));
+        let left = said.strip_prefix("it exited with code 7: ").unwrap_or_else(|| panic!("{said}"));
         assert_eq!(run(&mut sh(&format!("kill {left} && echo killed")), limit, None).unwrap(), b"killed\n");
     }
 

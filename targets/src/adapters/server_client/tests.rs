@@ -220,8 +220,8 @@ const RIGHT: &str = "content-range: bytes 10-109/1000\r\n";
 fn client_rejects_wrong_ranges_and_names_the_fault() {
     let read = |part: MakePart| read_from(move |_| vec![part()], Timing::default());
     let cases: [(&str, MakePart); 6] = [
-        ("99 bytes for 100", || ok("206 Partial Content", RIGHT, &[7; 99])),
-        ("101 bytes for 100", || ok("206 Partial Content", RIGHT, &[7; 101])),
+        ("99 bytes instead of the requested 100", || ok("206 Partial Content", RIGHT, &[7; 99])),
+        ("101 bytes instead of the requested 100", || ok("206 Partial Content", RIGHT, &[7; 101])),
         ("bytes 11-110/1000", || ok("206 Partial Content", "content-range: bytes 11-110/1000\r\n", &[7; 100])),
         ("bytes 10-109/900", || ok("206 Partial Content", "content-range: bytes 10-109/900\r\n", &[7; 100])),
         ("status 200", || ok("200 OK", "", &[7; 100])),
@@ -336,7 +336,7 @@ fn client_shortens_and_cleans_server_texts_and_rejects_oversized_pages() {
     let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
     let alias = ZoneAlias::random();
     let e = err(target.list(alias));
-    assert!(lies(&e) && e.to_string().contains("on a page"), "{e}");
+    assert!(lies(&e) && e.to_string().contains("on one page"), "{e}");
     for e in [err(target.scrub_report(alias)), err(target.list_removed(alias))] {
         let text = e.to_string();
         assert!(text.len() < 500 && !text.chars().any(char::is_control), "{} bytes", text.len());

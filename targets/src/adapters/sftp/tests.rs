@@ -98,7 +98,7 @@ fn a_directory_target_reads_what_sftp_wrote() {
 fn a_wrong_key_a_wrong_host_key_and_a_missing_server_are_errors() {
     let Some(server) = Sshd::start() else { return };
     let target = made(&server);
-    for (key, host_key, says) in [("stranger", "host.pub", "take the key"), ("user", "stranger.pub", "host key")] {
+    for (key, host_key, says) in [("stranger", "host.pub", "accept the key"), ("user", "stranger.pub", "host key")] {
         let e = err(SftpTarget::open(&url(&server), None, Some(&credentials(&server, key, host_key))));
         assert!(matches!(&e, TargetError::Auth { reason, .. } if reason.english().contains(says)), "{e:?}");
     }

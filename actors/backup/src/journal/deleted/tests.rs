@@ -108,5 +108,5 @@ fn a_copy_that_goes_after_its_listing_is_a_failure_only_while_its_changes_wait()
     let mut state = zone.state().clone();
     state.zone.as_mut().unwrap().journals.records.insert(id, record);
     let doubts = doubts_after_deletion(&zone.showing(state), id);
-    assert!(matches!(&doubts[..], [why] if why.english().contains("does not hold it")), "{doubts:?}");
+    assert!(matches!(&doubts[..], [why] if why.english().contains("it is not on the target")), "{doubts:?}");
 }

@@ -278,7 +278,7 @@ fn files_created_during_a_rollback_are_kept_and_reported() {
     assert!(b.run(cut.unwrap(), forward).is_err());
     fs::write(b.path("src/a"), "written meanwhile").unwrap();
     let told = b.run(usize::MAX, forward).unwrap();
-    assert!(told.len() == 1 && told[0].english().contains("src/a was created again"), "{told:?}");
+    assert!(told.len() == 1 && told[0].english().contains("src/a was recreated"), "{told:?}");
     assert_eq!(b.tree(), after);
     let late = b.path(&format!("src/{FOLDER}/{LATE}/0/a"));
     assert_eq!(fs::read(late).unwrap(), b"written meanwhile");

@@ -96,11 +96,11 @@ fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
     assert_eq!((got.granted, got.new), (few, false));
     let all = Text::join(said.fewer.iter(), "; ");
     for part in [
-        "up to 3: they had up to 20",
-        "1 copies: they had",
-        "1048576 bytes: they had any",
-        "priority 15 becomes 3",
-        "2 copies become 1",
+        "up to 3: previously up to 20",
+        "1 copies: previously",
+        "1048576 bytes: previously unlimited",
+        "priority changes from 15 to 3",
+        "copies changes from 2 to 1",
     ] {
         assert!(all.english().contains(part), "{part}: {all}");
     }
@@ -139,13 +139,13 @@ fn an_import_lists_all_obstacles_before_it_starts() {
     let (got, said) = plan(&state, NODE, &offer, &ImportOptions { at: at.into(), ..ImportOptions::default() });
     let all = Text::join(said.clashes.iter(), "\n");
     for part in [
-        "is locked here",
-        "has another key",
-        "something is at",
-        "needs a place here: --at dfs://media/ann=PATH",
-        "there is no folder",
-        "would lie in one another",
-        "holds no source",
+        "is locked in this zone",
+        "has a different key",
+        "already exists and will not be overwritten",
+        "needs a path on this node: use --at dfs://media/ann=PATH",
+        "does not exist: create it",
+        "would be nested",
+        "does not contain the source",
         "pattern",
     ] {
         assert!(all.english().contains(part), "{part}: {all}");

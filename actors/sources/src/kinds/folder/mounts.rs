@@ -397,7 +397,7 @@ broken line
     fn old_and_new_file_system_are_described_differently() {
         let plain = "a plain directory";
         for (was, now, want) in [
-            (plain, plain, ("on another file system", "on the one around it")),
+            (plain, plain, ("on another file system", "on the parent file system")),
             ("a plain directory (vfat 1A2B-3C4D)", plain, ("on vfat 1A2B-3C4D", "on another file system")),
             ("a mounted file system", plain, ("a mounted file system", plain)),
         ] {

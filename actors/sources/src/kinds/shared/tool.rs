@@ -354,7 +354,7 @@ mod tests {
     fn a_failure_after_all_output_names_its_cause_without_the_secret() {
         let tool = sh("echo all; exec >&-; seq 99999 >&2; echo 'ERROR: bad hunter2' >&2; echo row >&2; exit 3", 300);
         let e = tool.hiding(Some("hunter2".to_owned().into())).text().unwrap_err();
-        assert_eq!(e.to_string(), "sh: it ended with exit code 3: ERROR: bad ***");
+        assert_eq!(e.to_string(), "sh: it exited with code 3: ERROR: bad ***");
     }
 
     #[test]
@@ -367,14 +367,14 @@ mod tests {
     #[test]
     fn warnings_do_not_end_a_silence() {
         let e = sh("while sleep 0.1; do echo still >&2; done", 1).text().unwrap_err();
-        assert_eq!(e.to_string(), "sh: nothing came for 1 s");
+        assert_eq!(e.to_string(), "sh: no output for 1 s");
     }
 
     #[test]
     fn an_input_that_fails_counts_though_its_reader_succeeds() {
         assert_eq!(sh("wc -c", 300).feed(sh("head -c 3000000 /dev/zero", 300)).unwrap().trim(), "3000000");
         let e = sh("wc -c", 300).feed(sh("echo half; exit 4", 300)).unwrap_err();
-        assert!(e.to_string().contains("exit code 4"), "{e}");
-        assert!(sh("exit 5", 300).feed(io::repeat(0)).unwrap_err().to_string().contains("exit code 5"));
+        assert!(e.to_string().contains("exited with code 4"), "{e}");
+        assert!(sh("exit 5", 300).feed(io::repeat(0)).unwrap_err().to_string().contains("exited with code 5"));
     }
 }

@@ -386,7 +386,7 @@ mod tests {
         // Setting the clock back does not make an expired invite valid again.
         assert_eq!(
             try_at(&mut late, 6_000, join(7, "a")),
-            CommandOutcome::Refused(Refusal::Range("the time: the invite has expired, and it"))
+            CommandOutcome::Refused(Refusal::Range("the invite has expired: the current time"))
         );
     }
 

@@ -241,7 +241,7 @@ mod tests {
             domain: Some("attic".into()),
             leaving: None,
         };
-        let exists = CommandOutcome::Refused(Refusal::Exists("a target of this name or URL"));
+        let exists = CommandOutcome::Refused(Refusal::Exists("a target with this name or URL"));
         assert_eq!(say(&mut state, with("t2", "file:///new")), exists);
         assert_eq!(say(&mut state, with("new", "file:///t3")), exists);
         state.targets.get_mut(&s::target(1)).unwrap().reached_by.insert(s::node());

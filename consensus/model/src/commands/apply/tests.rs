@@ -62,7 +62,7 @@ fn refusals_say_why_and_change_nothing() {
     let cases: Vec<(&State, Command, Refusal)> = vec![
         (&empty, s::add_target(1, None), NoZone),
         (&begun, s::create_zone(), ZoneExists),
-        (&begun, s::add_target(1, None), Exists("a target of this name or URL")),
+        (&begun, s::add_target(1, None), Exists("a target with this name or URL")),
         (&begun, zone(Some(""), None, None), Range("the name")),
         (&begun, zone(Some("a\nb"), None, None), Range("the name")),
         (&begun, zone(None, Some(11), None), Range("the sector class")),
@@ -71,13 +71,13 @@ fn refusals_say_why_and_change_nothing() {
         (&begun, s::put_source(3, b"relative", 0), Range("the source's path")),
         (&begun, s::put_source(3, b"/a\0b", 0), Range("the source's path")),
         (&begun, s::put_source(3, b"/a", 51), Range("the priority")),
-        (&begun, s::put_source(3, b"/home/ann", 0), Exists("a source of this path")),
+        (&begun, s::put_source(3, b"/home/ann", 0), Exists("a source with this path")),
         (&begun, s::put_source(1, b"/elsewhere", 0), Differs("the source's path")),
         (&begun, Command::RemoveSource { source: s::source(9) }, Unknown("the source")),
         (&begun, s::open_checkpoint(1, full, &[]), Unknown("a source")),
         (&begun, s::open_checkpoint(1, full, &[1, 9]), Unknown("a source")),
         (&begun, s::store(1), Unknown("the checkpoint")),
-        (&begun, s::head(1, 1, 1), Unknown("the system sector")),
+        (&begun, s::head(1, 1, 1), Unknown("the zone metadata sector")),
         (&open, s::open_checkpoint(1, full, &[1]), Exists("the checkpoint")),
         (&open, s::open_checkpoint(2, full, &[1]), Refusal::State("another checkpoint that is still running")),
         (&open, s::open_layer(1, 1, 1, true), Exists("the layer")),
@@ -101,13 +101,13 @@ fn refusals_say_why_and_change_nothing() {
         (&end, Command::AbandonCheckpoint { checkpoint: s::checkpoint(1) }, Refusal::State("the checkpoint")),
         (&end, Command::AbandonSector { sector: s::sector(1) }, Refusal::State("the sector")),
         (&end, Command::AbandonCopy { copy: s::copy(1) }, Refusal::State("the copy")),
-        (&end, s::head(1, 20, 1), Range("the head's number")),
-        (&end, s::head(2, 1, 1), Refusal::State("the system sector")),
-        (&end, s::head(2, 20, 2), Differs("the system sector's checkpoint")),
+        (&end, s::head(1, 20, 1), Range("the head record's number")),
+        (&end, s::head(2, 1, 1), Refusal::State("the zone metadata sector")),
+        (&end, s::head(2, 20, 2), Differs("the checkpoint of the zone metadata sector")),
         (
             &end,
             Command::PublishedPointer { target: s::target(1), n: 2, hash: Default::default(), shown: None },
-            Range("the head's number"),
+            Range("the head record's number"),
         ),
     ];
     for (state, command, why) in cases {
@@ -281,7 +281,7 @@ fn an_earlier_time_does_not_set_the_state_back_and_full_counters_are_refused() {
     let next = s::open_checkpoint(9, CheckpointKind::Full, &[1]);
     assert_eq!(refused(&state, &next), Refusal::Range("the checkpoint's number"));
     state.head.as_mut().unwrap().n = u64::MAX;
-    assert_eq!(refused(&state, &s::head(0, 20, 1)), Refusal::Range("the head's number"));
+    assert_eq!(refused(&state, &s::head(0, 20, 1)), Refusal::Range("the head record's number"));
 }
 
 #[test]

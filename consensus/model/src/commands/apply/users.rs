@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(say(&mut state, &put(user(1, "ann", &[7]))), CommandOutcome::Done);
         assert_eq!(
             say(&mut state, &put(user(2, "ann", &[]))),
-            CommandOutcome::Refused(Refusal::Exists("a user of this name"))
+            CommandOutcome::Refused(Refusal::Exists("a user with this name"))
         );
         assert!(matches!(say(&mut state, &put(user(2, "bob", &[7]))), CommandOutcome::Refused(Refusal::Exists(_))));
         assert_eq!(say(&mut state, &put(user(2, "bob", &[9]))), CommandOutcome::Refused(Refusal::Unknown("a source")));

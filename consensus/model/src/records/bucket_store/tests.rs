@@ -85,7 +85,7 @@ fn the_usable_space_is_what_the_copies_can_share() {
 fn a_readable_disk_leaves_only_while_enough_devices_stay_and_goes_only_in_the_checked_turn() {
     let mut state = zone(3, &[1, 1, 1, 1]);
     done(&mut state, 0, StoreChange::RemoveDisk { exit: exit(false) });
-    let too_few = Refusal::Range("the number of devices with a disk");
+    let too_few = Refusal::Range("the number of nodes with a disk");
     assert_eq!(refusal(&mut state, 1, StoreChange::RemoveDisk { exit: exit(false) }), too_few);
     assert_eq!(refusal(&mut state, 0, StoreChange::Drain { node: device(1) }), too_few);
 

@@ -136,7 +136,7 @@ fn a_sleeping_laptop_is_named_three_hours_after_its_turn_and_can_be_deferred() {
     h.off = vec![node(2)];
     assert!(!h.asked(late - 1).contains(&key) && h.asked(late).contains(&key));
     let told = h.at(late).into_iter().find(|t| t.key == key).unwrap();
-    assert_eq!(sentences::text(&told), "the backup of /photos is 3 hours late: laptop is off");
+    assert_eq!(sentences::text(&told), "the backup of /photos is 3 hours overdue: laptop is offline");
     let more = h.look(late).1.more;
     h.here.notes.put_off(&key, late);
     assert!(!h.asked(late).contains(&key));

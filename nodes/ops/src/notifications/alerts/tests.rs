@@ -355,7 +355,7 @@ fn a_month_has_one_proof_of_life_on_its_first_sunday() {
     let times: Vec<_> = w.sent.iter().map(|(_, m)| (m.json["time"].as_str().unwrap(), m.urgency)).collect();
     assert_eq!(times, [("1970-02-01T09:00:00Z", MessageUrgency::Low), ("1970-03-01T09:00:00Z", MessageUrgency::Low)]);
     let proof = &w.sent[0].1;
-    assert!(proof.title.ends_with("all is well") && proof.text.starts_with("laptop: 1 source, backed up"), "{proof:?}");
+    assert!(proof.title.ends_with("no problems") && proof.text.starts_with("laptop: 1 source, backed up"), "{proof:?}");
 }
 
 #[test]

@@ -57,17 +57,17 @@ fn times_are_read_as_people_type_them() {
     assert_eq!(read("Dec 28"), Ok(ms("2025-12-28T23:59:59+01")));
     for (why, forms) in [
         ("in the future", "11:00|noon|this sunday|28.12.2026 18:00|2026-12-19|2027-01-01T00:00:00Z"),
-        ("skipped this time: write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00", "2026-03-29 02:30"),
-        ("twice: write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00", "2026-10-25 02:30"),
+        ("skipped by a clock change: write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00", "2026-03-29 02:30"),
+        ("twice because of a clock change: write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00", "2026-10-25 02:30"),
         (
             "write a time as in",
             "|7|soon|latest|13/13|9.10|last|at|dec|dec 32|feb 30|monday tuesday|last dec 3|上周|周八|mo|2026-02-30|25:00|8:61|18am|1969-01-01|9999-12-31|2h|:",
         ),
-        ("two times: write 2026-03-04T23:59:59+01:00 or 2026-04-03T23:59:59+02:00", "3/4|04/03/2026"),
-        ("two times: write 2026-12-11T09:00:00+01:00 or 2026-12-18T09:00:00+01:00", "friday 9:00|周五9点"),
-        ("two times: write 2026-12-14T00:00:00+01:00 or 2026-12-15T00:00:00+01:00", "monday midnight"),
-        ("CST is not the time zone here", "Thu Dec  3 18:04:05 CST 2026"),
-        ("another day of the week", "Monday, Dec 3"),
+        ("ambiguous: write 2026-03-04T23:59:59+01:00 or 2026-04-03T23:59:59+02:00", "3/4|04/03/2026"),
+        ("ambiguous: write 2026-12-11T09:00:00+01:00 or 2026-12-18T09:00:00+01:00", "friday 9:00|周五9点"),
+        ("ambiguous: write 2026-12-14T00:00:00+01:00 or 2026-12-15T00:00:00+01:00", "monday midnight"),
+        ("CST is not the local time zone", "Thu Dec  3 18:04:05 CST 2026"),
+        ("a different day of the week", "Monday, Dec 3"),
         ("min", "5y ago|ago|-2h ago"),
     ] {
         forms

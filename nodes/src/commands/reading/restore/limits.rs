@@ -143,10 +143,10 @@ mod tests {
         let limit = MissingPropertyGroup { lack: MissingProperty::Owner, files: 300, dirs: 0, paths };
         assert_eq!(
             line(&limit, false, &|path| shown(path, true)),
-            "300 files belong to you now: only root can give them back (/a, /b, /c, …)"
+            "300 files are now owned by you: only root can restore their original owners (/a, /b, /c, …)"
         );
         let one = MissingPropertyGroup { files: 0, dirs: 1, paths: vec![b"d".to_vec()], ..limit };
         let reported = line(&one, false, &|path| shown(path, false));
-        assert_eq!(reported, "1 directory belongs to you now: only root can give it back (d)");
+        assert_eq!(reported, "1 directory is now owned by you: only root can restore its original owner (d)");
     }
 }

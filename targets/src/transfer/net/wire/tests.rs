@@ -220,8 +220,8 @@ fn a_certificate_of_ones_own_is_trusted_as_ca_and_its_refusal_says_so() {
     };
     let ca = Credentials::of([("ca", own.cert.pem().as_str())]);
     assert_eq!(get("127.0.0.1", Some(&ca)).unwrap(), "yes");
-    assert!(get("127.0.0.1", None).unwrap_err().contains("as ca in the credentials"));
-    assert!(get("localhost", Some(&ca)).unwrap_err().contains("a name that the certificate has"));
+    assert!(get("127.0.0.1", None).unwrap_err().contains("in the credentials as ca"));
+    assert!(get("localhost", Some(&ca)).unwrap_err().contains("must match the certificate"));
 }
 
 #[test]
@@ -232,8 +232,8 @@ fn a_refusal_brings_the_stores_words_and_they_can_mean_that_it_is_full() {
         (failed.to_string(), matches!(failed.to_target(Op::Write, "x"), TargetError::Full { .. }))
     };
     let unpaid = told(403, "<Error><Code>AccessDenied</Code><Message>Unpaid: secret</Message></Error>");
-    assert_eq!(unpaid, ("it answers 403 Forbidden AccessDenied: Unpaid: …".into(), false));
-    assert_eq!(told(403, "Forbidden\n").0, "it answers 403 Forbidden");
+    assert_eq!(unpaid, ("it returned 403 Forbidden AccessDenied: Unpaid: …".into(), false));
+    assert_eq!(told(403, "Forbidden\n").0, "it returned 403 Forbidden");
     assert!(told(500, "write /data/x: no space left on device").1);
 }
 
@@ -254,7 +254,7 @@ fn silence_counts_against_the_patience() {
         (RetryPolicy::Long, TIMEOUT, false),
         (RetryPolicy::Short, TIMEOUT / 5, false),
     ] {
-        let pauses = Pauses::default();
+        let pauses = Backoff::default();
         let mut trial = pauses.begin(timeouts);
         trial.was_silent(silence);
         assert_eq!(trial.again(None).is_some(), again);

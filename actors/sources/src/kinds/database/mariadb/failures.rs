@@ -220,7 +220,7 @@ mod tests {
     fn an_error_costs_the_databases_of_its_transaction_alone() {
         let all = hit(&[2, 10, 10, 16, 19]).unwrap();
         assert_eq!(Vec::from_iter(all.iter().map(|(names, _)| names)), ["shop", "house", "shop, wiki", ""]);
-        assert!(all[0].1.contains("does not load") && all[1].1.contains("from 2026-12-30T02:05:09Z"), "{all:?}");
+        assert!(all[0].1.contains("failed to load") && all[1].1.contains("from 2026-12-30T02:05:09Z"), "{all:?}");
         assert!(hit(&[]).unwrap().is_empty() && hit(&[99]).is_err());
     }
 

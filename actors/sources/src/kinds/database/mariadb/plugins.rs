@@ -133,6 +133,6 @@ mod tests {
         let answer = |said: &'static str| if_permitted::<String>(Err(WorkloadError::Failed(said.into())));
         assert_eq!(answer("mariadb: ERROR 1142 (42000) at line 1: SELECT command denied").unwrap(), "");
         assert!(answer("mariadb: ERROR 2013 (HY000) at line 1: Lost connection to server").is_err());
-        assert!(answer("mariadb: nothing came for 60 s").is_err());
+        assert!(answer("mariadb: no output for 60 s").is_err());
     }
 }

@@ -259,7 +259,7 @@ fn anybody_lengthens_the_grace_and_only_the_owner_shortens_it() {
     assert_eq!(say(&mut state, set(5, Some(word.clone()))), CommandOutcome::Refused(Refusal::Signature));
     assert_eq!(say(&mut state, set(86_400, Some(word))), CommandOutcome::Done);
     assert_eq!(state.policy.grace_s, 86_400);
-    assert_eq!(say(&mut state, set(u32::MAX, None)), CommandOutcome::Refused(Refusal::Range("the grace")));
+    assert_eq!(say(&mut state, set(u32::MAX, None)), CommandOutcome::Refused(Refusal::Range("the grace period")));
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn credited_time_is_the_time_that_a_majority_saw() {
     assert_eq!(now(&state), 0, "one node may say what it likes");
     assert_eq!(tell(&mut state, 2, 700), CommandOutcome::Done);
     assert_eq!(now(&state), 700);
-    assert_eq!(tell(&mut state, 2, 600), CommandOutcome::Refused(Refusal::Range("the time that passed")));
+    assert_eq!(tell(&mut state, 2, 600), CommandOutcome::Refused(Refusal::Range("the elapsed time")));
     assert_eq!(tell(&mut state, 3, 900), CommandOutcome::Done);
     assert_eq!(now(&state), 900);
     // Nobody waits for a broken node. A new node starts with the zone's trusted time.
