@@ -25,7 +25,7 @@ tests:
         exp_alerts:
           - exp_labels: {target: soon, severity: warning}
             exp_annotations:
-              summary: "The target soon is paid for 28d 22h 0m 0s more: renew it, then zoneward target set"
+              summary: "The target soon is paid for another 28d 22h 0m 0s: renew it, then run zoneward target set"
       - eval_time: 2h
         alertname: ZonewardTargetFull
         exp_alerts:
@@ -35,7 +35,7 @@ tests:
           - exp_labels: {target: full, severity: warning}
             exp_annotations:
               summary: "The target full is full, or will be within 30 days at this rate: zoneward target ls"
-  # Two nodes report each trouble, and each is one alert.
+  # Two nodes report each problem, and each is one alert.
   - interval: 30m
     input_series:
       - {series: 'zoneward_last_checkpoint_timestamp_seconds{instance="a",source="mail"}', values: '-200000x60'}

@@ -26,68 +26,64 @@ use crate::api::routes::health_issues::{FoundIssues, find};
 
 /// Every metric: name, type, meaning.
 pub const METRICS: [(&str, &str, &str); 43] = [
-    ("zoneward_trouble", "gauge", "1 for each open trouble, as this node sees it"),
+    ("zoneward_trouble", "gauge", "1 for each open problem, as seen by this node"),
     ("zoneward_build_info", "gauge", "1; the release as a label"),
-    ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "The moment that the newest backup of a source is of"),
+    ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "When a source was read for its newest checkpoint"),
     (
         "zoneward_last_checkpoint_success",
         "gauge",
-        "1 if the newest finished checkpoint backed the source up, 0 if it left it as it was",
+        "1 if the newest finished checkpoint backed the source up, 0 if it skipped the source",
     ),
-    ("zoneward_checkpoints_total", "counter", "Checkpoints by what came of them"),
-    ("zoneward_source_bytes", "gauge", "Bytes of a source's files at its newest backup"),
-    ("zoneward_source_files", "gauge", "Files of a source at its newest backup"),
+    ("zoneward_checkpoints_total", "counter", "Checkpoints by result"),
+    ("zoneward_source_bytes", "gauge", "Bytes of a source's files in its newest checkpoint"),
+    ("zoneward_source_files", "gauge", "Files of a source in its newest checkpoint"),
     ("zoneward_source_info", "gauge", "1; the kind of a source as a label"),
     (
         "zoneward_covered_until_timestamp_seconds",
         "gauge",
-        "The newest known moment of a continuous source; 0 if there is none",
+        "The newest known recovery point of a continuous source; 0 if there is none",
     ),
-    ("zoneward_coverage_gaps", "gauge", "Gaps between the kept moments of a continuous source"),
+    ("zoneward_coverage_gaps", "gauge", "Gaps between the retained recovery points of a continuous source"),
     (
         "zoneward_unsent_age_seconds",
         "gauge",
-        "Age of the oldest change of a continuous source that no target has; 0 if there is none",
+        "Age of the oldest change of a continuous source that is not yet on any target; 0 if there is none",
     ),
-    ("zoneward_last_drill_success", "gauge", "1 if the last drill of a database or machine passed, 0 if it failed"),
-    (
-        "zoneward_last_proven_timestamp_seconds",
-        "gauge",
-        "When a drill of a database or machine last passed; 0 if none has",
-    ),
+    ("zoneward_last_drill_success", "gauge", "1 if the last drill of a database or VM passed, 0 if it failed"),
+    ("zoneward_last_proven_timestamp_seconds", "gauge", "When a drill of a database or VM last passed; 0 if none has"),
     ("zoneward_mirror_info", "gauge", "1; the state of a source's folder on a node as a label"),
-    ("zoneward_mirror_timestamp_seconds", "gauge", "The moment that a mirror's files are of"),
+    ("zoneward_mirror_timestamp_seconds", "gauge", "The point in time that a mirror's files reflect"),
     ("zoneward_last_move_timestamp_seconds", "gauge", "When a source last moved to a mirror"),
-    ("zoneward_copies_wanted", "gauge", "Copies that a source's sectors are to have"),
-    ("zoneward_copies_present", "gauge", "Stored copies of that sector of a source's newest backup that has fewest"),
+    ("zoneward_copies_wanted", "gauge", "Configured number of copies of a source's sectors"),
+    ("zoneward_copies_present", "gauge", "Fewest stored copies of any sector in a source's newest checkpoint"),
     ("zoneward_sectors", "gauge", "Copies of sectors on a target, by state"),
-    ("zoneward_target_up", "gauge", "1 if some node can use the target"),
+    ("zoneward_target_up", "gauge", "1 if at least one node can use the target"),
     ("zoneward_target_used_bytes", "gauge", "Bytes of stored copies on a target"),
-    ("zoneward_target_free_bytes", "gauge", "Bytes that a target can still take; absent where nobody tells"),
+    ("zoneward_target_free_bytes", "gauge", "Free space on a target in bytes; absent if unknown"),
     (
         "zoneward_target_full_timestamp_seconds",
         "gauge",
-        "When a target is full at the rate of the last 30 days; absent while it does not grow, or that is not known",
+        "When a target will be full at the rate of the last 30 days; absent if it is not growing, or if unknown",
     ),
     (
         "zoneward_target_cost_per_month",
         "gauge",
-        "What a month of a target costs with what lies there now; absent without a price",
+        "Monthly cost of the data now stored on a target; absent if no price is set",
     ),
     (
         "zoneward_target_paid_until_timestamp_seconds",
         "gauge",
-        "Until when a target is paid for, or lets this zone in; absent where nobody tells",
+        "Until when a target is paid for, or grants this zone access; absent if unknown",
     ),
     (
         "zoneward_audit_oldest_timestamp_seconds",
         "gauge",
-        "When that copy on a target was written or last read, in part or whole, for which this is longest ago",
+        "The oldest time at which any copy on a target was last written or read, in part or in full",
     ),
     (
         "zoneward_audit_overdue_seconds",
         "gauge",
-        "The age from which the last audit of a copy on a target is overdue; it follows the budget",
+        "The age at which the last audit of a copy on a target becomes overdue; depends on the budget",
     ),
     (
         "zoneward_audit_oldest_read_timestamp_seconds",
@@ -100,23 +96,23 @@ pub const METRICS: [(&str, &str, &str); 43] = [
         "Bytes that audits may read from a target in 31 days; absent if it has no budget",
     ),
     ("zoneward_audit_month_bytes", "gauge", "Bytes that audits have read from a target with a budget in 31 days"),
-    ("zoneward_audit_silent_copies", "gauge", "Copies of a target that did not answer when they were last looked at"),
-    ("zoneward_target_paused", "gauge", "1 if a target is given nothing new"),
-    ("zoneward_reliability_level", "gauge", "How safe the data is, 1 (best) to 7, as this node sees it"),
-    ("zoneward_availability_level", "gauge", "What can be done now, 1 (best) to 7, as this node sees it"),
-    ("zoneward_schedule_begun_timestamp_seconds", "gauge", "The moment of its calendar that a schedule began last"),
+    ("zoneward_audit_silent_copies", "gauge", "Copies on a target that did not respond at their last audit"),
+    ("zoneward_target_paused", "gauge", "1 if a target is paused and receives no new data"),
+    ("zoneward_reliability_level", "gauge", "Safety rating, 1 (best) to 7, as seen by this node"),
+    ("zoneward_availability_level", "gauge", "Availability rating, 1 (best) to 7, as seen by this node"),
+    ("zoneward_schedule_begun_timestamp_seconds", "gauge", "The scheduled time of a schedule's latest run"),
     (
         "zoneward_schedule_due_timestamp_seconds",
         "gauge",
-        "Since when a schedule is due and waits; absent while it does not",
+        "When a waiting schedule became due; absent if it is not waiting",
     ),
     ("zoneward_schedule_paused", "gauge", "1 if a schedule is paused"),
-    ("zoneward_task_running", "gauge", "Steps that run on this node, by kind"),
-    ("zoneward_task_remaining_seconds", "gauge", "Time that the longest of them still takes; absent while unknown"),
-    ("zoneward_node_up", "gauge", "1 if the node was heard within five seconds"),
+    ("zoneward_task_running", "gauge", "Steps running on this node, by kind"),
+    ("zoneward_task_remaining_seconds", "gauge", "Remaining time of the longest running step; absent if unknown"),
+    ("zoneward_node_up", "gauge", "1 if the node responded in the last five seconds"),
     ("zoneward_node_standby", "gauge", "1 if the node is on standby: it takes no work, and may be off"),
-    ("zoneward_raft_term", "gauge", "The term of the consensus"),
-    ("zoneward_raft_is_leader", "gauge", "1 if this node decides"),
+    ("zoneward_raft_term", "gauge", "The current Raft term"),
+    ("zoneward_raft_is_leader", "gauge", "1 if this node is the leader"),
 ];
 /// The histogram, which [`crate::api::protocol::request_times`] keeps.
 pub const REQUESTS: &str = "zoneward_http_request_duration_seconds";
@@ -177,7 +173,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     };
     let mut out = figures.text();
     // Writing to a `String` cannot fail.
-    let _ = writeln!(out, "# HELP {REQUESTS} Time that requests took\n# TYPE {REQUESTS} histogram");
+    let _ = writeln!(out, "# HELP {REQUESTS} Duration of HTTP requests\n# TYPE {REQUESTS} histogram");
     api.times.write(REQUESTS, &mut out);
     let mut answer = HttpResponse::Ok();
     answer.insert_header((CACHE_CONTROL, "no-store")).content_type("text/plain; version=0.0.4; charset=utf-8");

@@ -26,7 +26,7 @@ pub async fn alarms(api: web::Data<Api>, req: HttpRequest, q: web::Query<PagePar
 
 /// The corrupted files of a source, with or without an alarm. Nothing is changed. Each page is a new search.
 #[utoipa::path(tag = "alarms", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), PageParams),
-    responses((status = 200, body = RuinView), (status = 202, body = RuinView, description = "It is being searched: ask again")))]
+    responses((status = 200, body = RuinView), (status = 202, body = RuinView, description = "The search is still running: repeat the request")))]
 #[get("/api/v1/sources/{id}/ruin")]
 pub async fn source_damage(api: web::Data<Api>, id: web::Path<String>, q: web::Query<PageParams>) -> HttpResult {
     api.view(q.min_revision).await?;
@@ -51,7 +51,7 @@ pub struct ThatWasMe {
 
 /// Says that the suspect changes were a person's own. The problem ends. The backups and the warnings stay for 30 days.
 #[utoipa::path(tag = "alarms", security(("token" = ["config:write"])), request_body = ThatWasMe,
-    params(("id" = String, Path, description = "The source's id")), responses((status = 204, description = "It is answered")))]
+    params(("id" = String, Path, description = "The source's id")), responses((status = 204, description = "The changes are confirmed")))]
 #[post("/api/v1/sources/{id}/that-was-me")]
 pub async fn that_was_me(
     api: web::Data<Api>,

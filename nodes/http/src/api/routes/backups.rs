@@ -14,8 +14,8 @@ use crate::api::{Api, HttpResult, Problem};
 
 /// Makes a backup now. The answer comes at once; the checkpoint shows how far it is.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["backup:run"])), request_body = NewCheckpoint,
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
-    responses((status = 202, body = CheckpointView, description = "Begun; Location names it", headers(("Location" = String)))))]
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating the request with the same key does not create a duplicate")),
+    responses((status = 202, body = CheckpointView, description = "Started; Location has the URL of the checkpoint", headers(("Location" = String)))))]
 #[post("/api/v1/checkpoints")]
 pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewCheckpoint>) -> HttpResult {
     let once = IdempotentId::of(&req, &*body)?;
@@ -37,7 +37,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
 /// Stops a backup that is being made. Earlier backups are untouched.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
     params(("id" = String, Path, description = "The checkpoint's id or number")),
-    responses((status = 204, description = "Given up")))]
+    responses((status = 204, description = "The backup is cancelled")))]
 #[post("/api/v1/checkpoints/{id}/stop")]
 pub async fn stop_checkpoint(api: web::Data<Api>, req: HttpRequest, named: web::Path<String>) -> HttpResult {
     backups::stop(&api, of_token(&api, &req), &named).await?;

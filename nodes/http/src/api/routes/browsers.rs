@@ -14,7 +14,7 @@ pub async fn browsers(api: web::Data<Api>) -> HttpResult {
 }
 
 /// Signs a browser out.
-#[utoipa::path(tag = "console", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 204, description = "It is signed out")))]
+#[utoipa::path(tag = "console", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 204, description = "The browser is signed out")))]
 #[delete("/api/v1/browsers/{id}")]
 pub async fn sign_out(api: web::Data<Api>, id: web::Path<String>) -> HttpResult {
     actions::browsers::sign_out(&api, &id).await?;

@@ -163,7 +163,7 @@ fn manner(
 
 /// The entries directly in a folder of a checkpoint. The image of a disk is a folder of its partitions.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Folder),
-    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
+    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/files")]
 pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     let Folder { at, on, before, deleted, moments, limit, cursor } = q.into_inner();
@@ -175,7 +175,7 @@ pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
 
 /// The first 200 names that match.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Search),
-    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
+    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/files/search")]
 pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
     let view = queries::search(&api, &q.q, &manner(q.on.clone(), None, q.deleted, q.moments)?).await?;
@@ -184,7 +184,7 @@ pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
 
 /// Each content that a path has had, the newest first.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Versions),
-    responses((status = 200, body = VersionsView), (status = 202, body = VersionsView, description = "It is being read: ask again")))]
+    responses((status = 200, body = VersionsView), (status = 202, body = VersionsView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/files/versions")]
 pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResult {
     let page = (q.cursor.as_deref(), PageParams { limit: q.limit, ..PageParams::default() }.limit()?);
@@ -216,7 +216,7 @@ pub async fn archive(api: web::Data<Api>, q: web::Query<Archive>) -> HttpResult 
 
 /// The parts in which a large folder can be downloaded. Each is a ZIP file that opens alone.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(ArchiveParts),
-    responses((status = 200, body = PartsView), (status = 202, body = PartsView, description = "It is being read: ask again")))]
+    responses((status = 200, body = PartsView), (status = 202, body = PartsView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/files/parts")]
 pub async fn archive_parts(api: web::Data<Api>, q: web::Query<ArchiveParts>) -> HttpResult {
     let view = download::parts((&api, &SourceShare::All), &q.of, q.on.as_deref(), q.part_size, TIMEOUT).await?;

@@ -52,7 +52,7 @@ fn plain(status: StatusCode, word: &'static str) -> HttpResponse {
 }
 
 /// 200 while the process runs.
-#[utoipa::path(tag = "health", responses((status = 200, description = "It turns", content_type = "text/plain", body = String)))]
+#[utoipa::path(tag = "health", responses((status = 200, description = "The process is running", content_type = "text/plain", body = String)))]
 #[get("/livez")]
 pub async fn livez() -> HttpResponse {
     plain(StatusCode::OK, "ok")
@@ -60,8 +60,8 @@ pub async fn livez() -> HttpResponse {
 
 /// 200 while the node takes part and reaches a quorum, else 503 with one word that says why.
 #[utoipa::path(tag = "health", responses(
-    (status = 200, description = "It can serve", content_type = "text/plain", body = String),
-    (status = 503, description = "It cannot: `starting`, `quorum`, `refused`, `stopped` or `full`", content_type = "text/plain", body = String),
+    (status = 200, description = "The node is ready", content_type = "text/plain", body = String),
+    (status = 503, description = "The node is not ready: `starting`, `quorum`, `refused`, `stopped` or `full`", content_type = "text/plain", body = String),
 ))]
 #[get("/readyz")]
 pub async fn readyz(api: web::Data<Api>) -> HttpResponse {

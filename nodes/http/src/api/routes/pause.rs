@@ -37,7 +37,7 @@ pub async fn begin_pause(api: web::Data<Api>, req: HttpRequest, body: web::Json<
 }
 
 /// Ends the pause, if there is one.
-#[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), responses((status = 204, description = "No pause holds")))]
+#[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), responses((status = 204, description = "No pause is in effect")))]
 #[delete("/api/v1/pause")]
 pub async fn end_pause(api: web::Data<Api>, req: HttpRequest) -> HttpResult {
     operate(&api, of_token(&api, &req), ops::resume).await?;

@@ -89,9 +89,9 @@ pub enum Replace {
 
 /// Restores into a folder of the answering node. The answer comes at once; the restore shows how far it is.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])), request_body = NewRestore,
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating the request with the same key does not create a duplicate")),
     responses((status = 200, body = DryRunView, description = "Only with dry_run"),
-        (status = 202, body = RestoreView, description = "It waits for its turn; Location names it", headers(("Location" = String)))))]
+        (status = 202, body = RestoreView, description = "Queued; Location has the URL of the restore", headers(("Location" = String)))))]
 #[post("/api/v1/restores")]
 pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
     let once = IdempotentId::of(&req, &*body)?;
@@ -113,7 +113,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
 
 /// Checks a restore and counts its files, without starting it.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])), request_body = NewRestore,
-    responses((status = 200, body = PreviewView), (status = 202, body = PreviewView, description = "Its files are being counted: ask again")))]
+    responses((status = 200, body = PreviewView), (status = 202, body = PreviewView, description = "The files are still being counted: repeat the request")))]
 #[post("/api/v1/restore-previews")]
 pub async fn preview_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
     let caller = of_token(&api, &req);
@@ -225,7 +225,7 @@ pub async fn restore(api: web::Data<Api>, path: web::Path<String>) -> HttpResult
 }
 
 /// Stops a restore, waiting or running. What it wrote stays.
-#[utoipa::path(tag = "restores", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 202, body = RestoreView, description = "It stops where nothing is lost")))]
+#[utoipa::path(tag = "restores", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 202, body = RestoreView, description = "The restore stops at a point where no data is lost")))]
 #[delete("/api/v1/restores/{id}")]
 pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     let view = actions::restores::stop(&api, &path).await?;
@@ -234,8 +234,8 @@ pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path
 
 /// Starts a new restore for the paths that failed, or for the rest of one that was stopped.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])),
-    params(("id" = String, Path), ("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
-    responses((status = 202, body = RestoreView, description = "The new restore; Location names it", headers(("Location" = String)))))]
+    params(("id" = String, Path), ("Idempotency-Key" = Option<String>, Header, description = "Repeating the request with the same key does not create a duplicate")),
+    responses((status = 202, body = RestoreView, description = "The new restore; Location has its URL", headers(("Location" = String)))))]
 #[post("/api/v1/restores/{id}/retry")]
 pub async fn retry_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     let made = RestoreId(IdempotentId::of(&req, &())?.id(|| RestoreId::random().0));

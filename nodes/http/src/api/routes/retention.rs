@@ -140,7 +140,7 @@ async fn change_checkpoint<T: Send + 'static>(
 /// and what waits for the owner is refused.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
     params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
-    responses((status = 200, body = CheckpointView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
+    responses((status = 200, body = CheckpointView), (status = 403, description = "Only the owner may do this: `detail` has the command")))]
 #[post("/api/v1/checkpoints/{id}/forget")]
 pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     let run = |cx: &OpContext, id, seen| {
@@ -224,8 +224,8 @@ fn rules_of(v: RulesView) -> RetentionPolicy {
 
 /// Sets the zone's retention policy. Only the owner may shorten the grace period.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["config:write"])), request_body = NewRetention,
-    params(("If-Match" = String, Header, description = "ETag of the retention as it was read")),
-    responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
+    params(("If-Match" = String, Header, description = "ETag of the retention policy as it was read")),
+    responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may do this: `detail` has the command")))]
 #[put("/api/v1/retention")]
 pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRetention>) -> HttpResult {
     let state = api.now();

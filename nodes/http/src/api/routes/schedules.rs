@@ -180,7 +180,7 @@ pub async fn schedules(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page
 }
 
 /// One schedule.
-#[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(("name" = String, Path, description = "What it is called"), ReadParams), responses((status = 200, body = ScheduleView)))]
+#[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(("name" = String, Path, description = "The schedule's name"), ReadParams), responses((status = 200, body = ScheduleView)))]
 #[get("/api/v1/schedules/{name}")]
 pub async fn schedule(
     api: web::Data<Api>,
@@ -225,8 +225,8 @@ pub async fn put_schedule(
 
 /// Removes a schedule; its backups stay.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])),
-    params(("name" = String, Path, description = "What it is called"), ("If-Match" = String, Header, description = "ETag of the schedule as it was read")),
-    responses((status = 204, description = "It is forgotten")))]
+    params(("name" = String, Path, description = "The schedule's name"), ("If-Match" = String, Header, description = "ETag of the schedule as it was read")),
+    responses((status = 204, description = "The schedule is deleted")))]
 #[delete("/api/v1/schedules/{name}")]
 pub async fn remove_schedule(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     actions::schedules::remove(&api, of_token(&api, &req), &path, ChangeBasis::IfMatch(&req)).await?;

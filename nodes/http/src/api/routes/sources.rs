@@ -28,7 +28,7 @@ use crate::api::{Api, HttpResult, Problem, queries};
 
 /// Adds a source; the next backup includes it.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = NewSource,
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating the request with the same key does not create a duplicate")),
     responses((status = 201, body = SourceView, headers(("Location" = String)))))]
 #[post("/api/v1/sources")]
 pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewSource>) -> HttpResult {
@@ -69,7 +69,7 @@ pub async fn change_source(
 /// Stops backing a source up; what is stored stays.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])),
     params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
-    responses((status = 204, description = "It is no longer backed up")))]
+    responses((status = 204, description = "The source is no longer backed up")))]
 #[delete("/api/v1/sources/{id}")]
 pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     Ok(reply::gone(
@@ -79,7 +79,7 @@ pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Pat
 
 /// The times at which a continuous source can be restored. This asks the targets.
 #[utoipa::path(tag = "sources", security(("token" = ["status:read"])), params(("id" = String, Path, description = "The source's id")),
-    responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
+    responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/sources/{id}/covered")]
 pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
     let view = queries::covered::covered((&api, &SourceShare::All), &path, None, files::TIMEOUT).await?;
@@ -99,7 +99,7 @@ pub struct TimeRange {
 
 /// Like `covered`, with the times at which the source changed.
 #[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), TimeRange),
-    responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
+    responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/sources/{id}/changes")]
 pub async fn source_changes(api: web::Data<Api>, path: web::Path<String>, q: web::Query<TimeRange>) -> HttpResult {
     let from_ms = files::time_ms("from", q.from.as_deref())?.unwrap_or(0);
@@ -124,7 +124,7 @@ pub struct On {
 
 /// The databases and tables in a backup of a database server.
 #[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), On),
-    responses((status = 200, body = DatabasesView), (status = 202, body = DatabasesView, description = "It is being read: ask again")))]
+    responses((status = 200, body = DatabasesView), (status = 202, body = DatabasesView, description = "Still being read: repeat the request")))]
 #[get("/api/v1/sources/{id}/databases")]
 pub async fn source_databases(api: web::Data<Api>, path: web::Path<String>, q: web::Query<On>) -> HttpResult {
     let view = queries::databases::databases(&api, &path, q.on.as_deref(), files::TIMEOUT).await?;

@@ -22,7 +22,7 @@ fn begun(check: &TargetCheck) -> HttpResponse {
 
 /// Tests a location, and adds it as a target if it passes. The token must be made on the answering node with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])), request_body = NewTarget,
-    responses((status = 202, body = TargetCheck, description = "Begun; Location names the test", headers(("Location" = String)))))]
+    responses((status = 202, body = TargetCheck, description = "Started; Location has the URL of the test", headers(("Location" = String)))))]
 #[post("/api/v1/targets")]
 pub async fn add_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewTarget>) -> HttpResult {
     need_setup(&api, &req).await?;
@@ -31,7 +31,7 @@ pub async fn add_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
 
 /// Tests a location without adding it. The token must be made on the answering node with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])), request_body = NewTarget,
-    responses((status = 202, body = TargetCheck, description = "Begun; Location names the test", headers(("Location" = String)))))]
+    responses((status = 202, body = TargetCheck, description = "Started; Location has the URL of the test", headers(("Location" = String)))))]
 #[post("/api/v1/target-tests")]
 pub async fn try_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewTarget>) -> HttpResult {
     need_setup(&api, &req).await?;
@@ -40,7 +40,7 @@ pub async fn try_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
 
 /// Tests a target of the zone from the answering node.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])), params(("id" = String, Path, description = "The target's id")),
-    responses((status = 202, body = TargetCheck, description = "Begun; Location names the test", headers(("Location" = String)))))]
+    responses((status = 202, body = TargetCheck, description = "Started; Location has the URL of the test", headers(("Location" = String)))))]
 #[post("/api/v1/targets/{id}/test")]
 pub async fn test_target(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
     Ok(begun(&target_checks::of_known(&api, &path)?))
@@ -76,8 +76,8 @@ pub async fn change_target(
 /// with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])),
     params(("id" = String, Path, description = "The target's id"), ("If-Match" = String, Header, description = "ETag of the target as it was read")),
-    responses((status = 204, description = "It is removed"),
-        (status = 202, body = TargetView, description = "It is being evacuated: send this again when left_to_copy is 0")))]
+    responses((status = 204, description = "The target is removed"),
+        (status = 202, body = TargetView, description = "The target is being evacuated: repeat the request when left_to_copy is 0")))]
 #[delete("/api/v1/targets/{id}")]
 pub async fn remove_target(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     need_setup(&api, &req).await?;
