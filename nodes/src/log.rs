@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use tracing::field::{Field, PageRequest};
+use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber, warn};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::layer as lines;
@@ -194,7 +194,7 @@ struct ExternalLogFilter(LogThrottle);
 #[derive(Default)]
 struct Origin(String);
 
-impl PageRequest for Origin {
+impl Visit for Origin {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name().starts_with("log.") {
             // Writing to a `String` cannot fail.

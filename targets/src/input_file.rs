@@ -155,7 +155,9 @@ mod tests {
         named_pipe(&dir.path().join("pipe"));
         fs::write(dir.path().join("long"), "1234567").unwrap();
         let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
-        for (name, cause) in [("pipe", "no program is writing"), ("long", "longer than 6"), ("/dev/zero", "is a device")] {
+        for (name, cause) in
+            [("pipe", "no program is writing"), ("long", "longer than 6"), ("/dev/zero", "is a device")]
+        {
             let said = read_once(&dir.path().join(name), 6, &no_wait).unwrap_err().to_string();
             assert!(said.contains(cause), "{name}: {said}");
         }

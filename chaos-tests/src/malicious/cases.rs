@@ -151,7 +151,9 @@ fn right() -> Vec<Case> {
 
 fn drops() -> Vec<Case> {
     vec![
-        case("drops everything", t::empty()).check(5, "it is not on the target").here(0, "has no valid data for this zone"),
+        case("drops everything", t::empty())
+            .check(5, "it is not on the target")
+            .here(0, "has no valid data for this zone"),
         case("drops everything, audited", t::empty()).audit("lost", "it"),
         case("drops one sector", t::one_gone()).check(5, "it is not on the target"),
         case("lists what it cannot read", t::reads_fail()).check(5, "it is not on the target"),

@@ -111,7 +111,7 @@ pub fn welcome(v: &PageRequest) -> Page {
         (heading(&title, say!(v, "Zoneward backs up the computers in your household. Only you can read the backups.")))
         ul.choices {
             (choice(&v.to("disk"), say!(v, "This is my first computer"), say!(v, "Start with the computer that is on most often and has the backup disk")))
-            (choice(&v.to("join"), say!(v, "Another computer already has Zoneward"), say!(v, "Add this computer to its zone")))
+            (choice(&v.to("join"), say!(v, "Another computer already has Zoneward"), say!(v, "Add this computer to your existing backups")))
             (choice(&v.to("loss"), say!(v, "I have lost all my computers"), say!(v, "Recover your files with the printed recovery kit")))
         }
     };

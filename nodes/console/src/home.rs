@@ -97,7 +97,7 @@ fn page(v: &PageRequest, o: &OverviewView) -> Page {
 fn search(v: &PageRequest) -> Markup {
     html! {
         form.find role="search" action=(v.to("files")) {
-            input name="q" type="search" required aria-label=(say!(v, "Search all checkpoints for a file"))
+            input name="q" type="search" required aria-label=(say!(v, "Search all backups for a file"))
                 placeholder=(say!(v, "Search files, including deleted ones"));
             input type="hidden" name="deleted" value="1";
             button { (say!(v, "Search")) }
@@ -160,7 +160,7 @@ fn reason(v: &PageRequest, o: &OverviewView) -> Markup {
         } @else if o.empty && !o.can_back_up {
             (gap(v)) (say!(v, "To run backups, you need a source folder and a target."))
         } @else if o.no_sources {
-            (gap(v)) (say!(v, "Earlier checkpoints can still be restored."))
+            (gap(v)) (say!(v, "Earlier backups can still be restored."))
         } @else if !o.empty && !o.on_trust.is_empty() {
             (gap(v)) (say!(v, "Marked as off-site by you (not verified): "))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }

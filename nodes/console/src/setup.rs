@@ -4,7 +4,6 @@ mod applications;
 mod device;
 #[cfg(test)]
 mod examples;
-mod growth;
 pub mod load;
 pub mod mirrors;
 mod new_computer;
@@ -12,7 +11,6 @@ mod new_source;
 mod new_target;
 mod notifications;
 mod providers;
-mod restore_options;
 mod retention;
 mod schedule;
 mod source;

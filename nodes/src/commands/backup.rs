@@ -1,9 +1,9 @@
 //! `backup`.
 
 pub(super) mod offline;
-mod stdin;
 mod stop;
 
+use std::io::IsTerminal;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -18,6 +18,7 @@ use zoneward_ops::sources::{ChangedSource, databases};
 use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sources::companions;
+use zoneward_sources::kinds::stream::input::InputOffer;
 use zoneward_zone::Zone;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::chain;
@@ -183,7 +184,7 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
             for f in &missing {
                 out.warn(t!("{}: continuing with the other paths", f.what));
             }
-            let _input = stdin::offer(&zone, a, &sources, &interrupted)?;
+            let _input = offer_stdin(&zone, a, &sources, &interrupted)?;
             asked.clone_from(&sources);
             let request = BackupRequest {
                 sources,
@@ -299,4 +300,33 @@ fn tag_unfinished(
 pub(crate) fn running_all(state: &State) -> Vec<serde_json::Value> {
     let one = |c: &Checkpoint| serde_json::json!({"id": c.id, "seq": c.seq, "devices": state.devices_in(c)});
     state.running_all().into_iter().map(one).collect()
+}
+
+/// Offers standard input to the packer. The option and a stream without a command need each other.
+fn offer_stdin(
+    zone: &Zone,
+    a: &BackupArgs,
+    sources: &[SourceId],
+    interrupted: &[CheckpointId],
+) -> Result<Option<InputOffer>, Failure> {
+    let piped = sources.iter().filter_map(|id| zone.state().sources.get(id)).find(|s| s.is_piped());
+    match piped {
+        None if !a.stdin => Ok(None),
+        Some(s) if a.stdin && a.paths.len() == 1 && s.is_on(zone.node()) && !std::io::stdin().is_terminal() => {
+            // A checkpoint that is under way would take the input, and this command would not wait for that one.
+            if let Some(c) = zone.state().reading(s.id)
+                && !interrupted.contains(&c.id)
+            {
+                return Err(Failure::new(table::CONFLICT, t!("checkpoint {} is still being created", c.seq)));
+            }
+            let offer =
+                InputOffer::new(zone.home.dir(), s.id, std::io::stdin(), zoneward_ops::process::interrupt::stop());
+            Ok(Some(offer.map_err(|e| e.of(&s.path))?))
+        }
+        _ => Err(Failure::new(
+            table::WORKLOAD_UNFIT,
+            "--stdin requires a pipe and exactly one stream source of this node that has no --command",
+        )
+        .help("pipe a program's output into: zoneward backup stream://NAME --stdin")),
+    }
 }

@@ -5,29 +5,30 @@ mod forget_keys;
 mod import;
 mod lookup;
 mod notes;
-mod preset;
 mod remembered;
 mod request;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use zoneward_base::message::Text;
 use zoneward_model::records::Source;
 use zoneward_model::sources::consistency::SnapshotKind;
-use zoneward_ops::errors::Failure;
+use zoneward_model::sources::names::SourceName;
+use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::i18n::next_commands;
 use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
 use zoneward_ops::text::units::{show_path, shown, span};
+use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::scan::glob::Excludes;
 use zoneward_sources::kinds::folder::permitted::is_permitted;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 use super::{open, operate};
-use crate::cli::{GlobalArgs, SourceCommand};
+use crate::cli::{GlobalArgs, Preset, SourceArgs, SourceCommand};
 use crate::columns::{left, listed, word};
 use crate::output::Out;
-
 pub(super) use lookup::{find_source, find_source_ever};
 pub(super) use notes::{report_path, report_patterns, report_readers};
 pub(super) use remembered::{UNREADABLE, put_back, remember};
@@ -39,7 +40,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
         SourceCommand::Ls => None,
         SourceCommand::Import(a) => return import::import(g, out, zone, &a),
         SourceCommand::Add { preset: Some(preset), settings, .. } => {
-            preset::add(g, out, &mut zone, preset, settings)?;
+            add_preset(g, out, &mut zone, preset, settings)?;
             Some(t!("zoneward backup includes these sources from now on"))
         }
         SourceCommand::Add { path, settings, .. } => {
@@ -174,4 +175,56 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         out.say(t!("backups allowed on this node: {}", Text::join(allowed.iter(), ", ")));
     }
     Ok(())
+}
+
+const BUCKYOS: [(&str, i32); 9] = [
+    ("/bsys/data", 50),
+    ("dfs://library/photos", 19),
+    ("dfs://homes", 17),
+    ("dfs://library/public", 15),
+    ("dfs://library/share", 13),
+    ("dfs://system", 9),
+    ("dfs://media", 5),
+    ("dfs://appdata", 0),
+    ("dfs://appcache", -25),
+];
+
+fn add_preset(
+    g: &GlobalArgs,
+    out: Out,
+    zone: &mut Zone,
+    Preset::Buckyos: Preset,
+    mut a: SourceArgs,
+) -> Result<(), Failure> {
+    let (there, missing): (Vec<_>, Vec<_>) = BUCKYOS.into_iter().partition(|(path, _)| is_there(zone, path));
+    let missing = missing.iter().map(|(path, _)| *path).collect::<Vec<_>>().join(", ");
+    if there.is_empty() {
+        return Err(Failure::new(table::BAD_DFS_NAME, t!("not mapped, or does not exist: {missing}"))
+            .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them"));
+    }
+    for (path, priority) in there {
+        let is_shared = SourceName::parse(path.as_bytes()).has_scheme();
+        if zone.state().sources_at(path.as_bytes()).iter().any(|s| is_shared || s.is_on(zone.node())) {
+            out.say(t!("{path} is already a source; its settings are unchanged"));
+            continue;
+        }
+        a.priority = Some(priority);
+        let change = remember(g, zone, Path::new(path), &a, false)?;
+        out.say(t!("{path} added, with priority {priority}"));
+        report_readers(zone, out, &change.source, None);
+    }
+    if !missing.is_empty() {
+        out.say(t!("not mapped, or does not exist: {missing}"));
+    }
+    Ok(())
+}
+
+/// A name that only other nodes have mapped counts as present, and so does a folder that this user may not read.
+fn is_there(zone: &Zone, path: &str) -> bool {
+    let state = zone.state();
+    let source = Source::new(SourceId::default(), path.into(), Vec::new());
+    match state.folder_read_by(zone.node(), &source) {
+        Some(folder) => folder.try_exists().unwrap_or(true),
+        None => state.readers(&source).next().is_some(),
+    }
 }

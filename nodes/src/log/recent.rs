@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tracing::field::{Field, PageRequest};
+use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 use zoneward_zone::util::clock::now_ms;
@@ -54,7 +54,7 @@ pub struct LoggedEvent {
     pub names: BTreeMap<String, String>,
 }
 
-impl PageRequest for LoggedEvent {
+impl Visit for LoggedEvent {
     fn record_u64(&mut self, field: &Field, value: u64) {
         self.numbers.insert(field.name().to_owned(), value);
     }

@@ -138,7 +138,9 @@ fn another_device_does_not_end_write_only() {
     let letters = folder(&zone, "letters");
     zone.ok(LAPTOP, &["source", "add", &letters, "--write-only", "--copies", "1"]);
     allowed_here(&zone, NAS, &letters);
-    assert!(text(&zone.run(NAS, &["source", "set", &letters, "--zone-readable"])).contains("run the same command on them"));
+    assert!(
+        text(&zone.run(NAS, &["source", "set", &letters, "--zone-readable"])).contains("run the same command on them")
+    );
     until("the laptop knows of it", || {
         (zone.json(LAPTOP, &["source", "ls"])["sources"][0]["write_only"] == false).then_some(())
     });

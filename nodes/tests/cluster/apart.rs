@@ -41,7 +41,11 @@ fn backs_up(zone: &Zone, i: usize, day: u64) -> String {
 fn backs_up_aside(zone: &Zone, i: usize, day: u64) -> String {
     work(zone, day);
     let done = zone.run(i, &["--json", "backup", "--tag", "trip"]);
-    assert!(done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"), "{}", text(&done));
+    assert!(
+        done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"),
+        "{}",
+        text(&done)
+    );
     last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
 }
 
@@ -309,7 +313,11 @@ fn a_recovery_finds_a_offline_backup_under_a_secret_that_its_state_lacks() {
 
 fn aside(zone: &Zone, args: &[&str]) -> String {
     let done = zone.run(1, &[&["--json", "backup"], args].concat());
-    assert!(done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"), "{}", text(&done));
+    assert!(
+        done.status.code() == Some(3) && text(&done).contains("do not know about this backup yet"),
+        "{}",
+        text(&done)
+    );
     last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
 }
 
@@ -518,7 +526,11 @@ fn corruption_on_a_trip_is_shown_and_undone_by_the_offline_backups() {
     let corrupted = backs_up_aside(&zone, LAPTOP, 3);
     trouble(&zone, LAPTOP, "sudden-change", true);
     let done = zone.run(LAPTOP, &["undo", "--apply"]);
-    assert!(done.status.code() == Some(3) && text(&done).contains("while the other nodes are reachable"), "{}", text(&done));
+    assert!(
+        done.status.code() == Some(3) && text(&done).contains("while the other nodes are reachable"),
+        "{}",
+        text(&done)
+    );
     assert_eq!(fs::read_to_string(source.join("0.txt")).unwrap(), "written on the trip");
     assert_eq!(letters::readable(&source), 99);
     signal(&zone, &[0, 1], thaw);

@@ -123,10 +123,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     fs::write(pointer(&other), good).unwrap();
     let (got, said) = recover(&zone, 20, &words);
     assert_eq!(got, 0, "{said}");
-    assert!(
-        !said.contains("believed") && !said.contains("no longer") && !said.contains("a quorum agreed"),
-        "{said}"
-    );
+    assert!(!said.contains("believed") && !said.contains("no longer") && !said.contains("a quorum agreed"), "{said}");
     let out = zone.path("out");
     zone.ok(20, &["recover", "--to", out.to_str().unwrap()]);
     assert_same(&source, &out.join(source.strip_prefix("/").unwrap()));
@@ -181,9 +178,11 @@ fn a_target_that_was_set_back_is_named_and_gets_the_newest_head_anew() {
     assert_eq!(misshown(&zone), None);
     let n = |bytes: &[u8]| payload(&serde_json::from_slice(bytes).unwrap())["n"].as_u64().unwrap();
     let newest = n(&heads[1]);
-    for (shows, says) in
-        [(Some(heads[0].clone()), "older than"), (Some(b"{}".to_vec()), "not a head record of this zone"), (None, "no head record, although")]
-    {
+    for (shows, says) in [
+        (Some(heads[0].clone()), "older than"),
+        (Some(b"{}".to_vec()), "not a head record of this zone"),
+        (None, "no head record, although"),
+    ] {
         zone.kill(0);
         match shows {
             Some(bytes) => fs::write(pointer(&target), bytes).unwrap(),

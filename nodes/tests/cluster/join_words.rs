@@ -31,7 +31,10 @@ fn a_device_comes_in_only_after_a_person_has_confirmed_its_words() {
     let (mut stranger, words) = arrive(&zone, 1, &mut host, &code);
     let second = zone.run(2, &["join", &code]);
     let said = text(&second);
-    assert!(!second.status.success() && said.contains("another computer used this invite") && !said.contains(&words), "{said}");
+    assert!(
+        !second.status.success() && said.contains("another computer used this invite") && !said.contains(&words),
+        "{said}"
+    );
     host.type_line("");
     assert!(host.exit_code() != Some(0) && stranger.exit_code() != Some(0));
     assert!(!zone.home(1).join("secrets/zone-secret").exists() && zone.nodes(0).len() == 1);

@@ -214,8 +214,12 @@ fn the_time_of_an_emptied_journal_is_not_called_covered() {
     save(&zone, NAS, "saved");
     let source = state(&zone).sources.into_values().find(|source| source.continuous).unwrap();
     shut_down(&mut zone, NAS);
-    let covered =
-        || zone.ok(NAS, &["status", "--all"]).lines().find(|line| line.contains("has recovery points from")).map(String::from);
+    let covered = || {
+        zone.ok(NAS, &["status", "--all"])
+            .lines()
+            .find(|line| line.contains("has recovery points from"))
+            .map(String::from)
+    };
     let before = covered();
     journals(&zone.path("target")).iter().for_each(|journal| fs::write(journal, "").unwrap());
     zone.fails(NAS, &["check"], 5, "journal");

@@ -73,16 +73,16 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     // Not by a slip.
     for args in [&["node", "wipe", "second"][..], &["node", "wipe", "second", "--confirm", "third"]] {
         let refused = expect(&zone, 4, args);
-        assert!(refused.contains("ZW-2046") && refused.contains("Files in sources and on targets are not deleted"), "{refused}");
+        assert!(
+            refused.contains("ZW-2046") && refused.contains("Files in sources and on targets are not deleted"),
+            "{refused}"
+        );
     }
     let home = zone.home(1);
     assert!(home.join("secrets/zone-secret").exists());
     fs::write(home.join("letter"), "mine").unwrap();
     let said = expect(&zone, 0, &["node", "wipe", "second", "--confirm", "second"]);
-    assert!(
-        said.contains("deleted the zone's secret") && said.contains("was removed from the zone"),
-        "{said}"
-    );
+    assert!(said.contains("deleted the zone's secret") && said.contains("was removed from the zone"), "{said}");
     assert_eq!(ends(&mut zone, 1), Some(0));
     assert_eq!(names(&home), ["letter"], "only what is not ours is left");
     assert_eq!(node(&zone, 0, "second"), None);

@@ -223,7 +223,9 @@ fn only_a_folder_of_its_own_becomes_a_mirror_and_edits_there_are_put_aside() {
     house.write(ATTIC, "same", "in the backup");
     house.write(ATTIC, "old/own", "adopted");
     let inside = |name: &str| house.path(name).join("inside").to_str().unwrap().to_owned();
-    for (to, why) in [(inside("target"), "the target"), (inside("home1"), "the state directory"), (mirror.clone(), "--adopt")] {
+    for (to, why) in
+        [(inside("target"), "the target"), (inside("home1"), "the state directory"), (mirror.clone(), "--adopt")]
+    {
         house.fails(ATTIC, &["mirror", "add", &live, "--to", &to], 4, why);
     }
     house.fails(NAS, &["mirror", "add", &live, "--to", &inside("nas")], 4, "is live on this node");

@@ -58,7 +58,8 @@ fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
     let time = why.split_once("(attic, ").unwrap().1.split_once(')').unwrap().0;
     let second = time.parse::<jiff::Timestamp>().unwrap().as_second();
     assert!((before..=jiff::Timestamp::now().as_second()).contains(&second), "{why}");
-    let is_event = |line: &str| line.contains("a node was not allowed to join") && line.contains(&format!("attic, {time}"));
+    let is_event =
+        |line: &str| line.contains("a node was not allowed to join") && line.contains(&format!("attic, {time}"));
     until("the log has it", || fs::read_to_string(z.path("log")).unwrap().lines().any(is_event).then_some(()));
 }
 

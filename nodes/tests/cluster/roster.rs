@@ -91,7 +91,10 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     };
     let (status, body) =
         until("the witness knows the token and the zone", || Some(post()).filter(|a| ![401, 503].contains(&a.0)));
-    assert!(status == 409 && body.contains("ZW-2065") && body.contains("send the request to another node"), "{status}: {body}");
+    assert!(
+        status == 409 && body.contains("ZW-2065") && body.contains("send the request to another node"),
+        "{status}: {body}"
+    );
     let add = refusal(&zone, 1, "/local/members", &MemberChange::Add { node, public_key });
     assert!(add.contains("the owner has not approved the node"));
 
@@ -353,7 +356,11 @@ fn a_device_that_waits_for_its_wipe_is_wiped_by_a_command_on_itself_or_with_the_
     let mut zone = Zone::two("second");
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
     ask_for_wipe(&zone, 1, "second");
-    ends(&zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "this state directory was wiped");
+    ends(
+        &zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(),
+        0,
+        "this state directory was wiped",
+    );
     is_wiped(&mut zone, 1);
     // A wrong passphrase stops no removal.
     let o = zone.command(0, &["node", "remove", "second"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();

@@ -97,7 +97,9 @@ fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothin
     assert_eq!(zone.run(1, &["check", "--read-data"]).status.code(), Some(5));
 
     zone.ok(0, &["node", "mark-faulty", "laptop"]);
-    until("a faulty device is refused", || zone.ok(1, &["status"]).contains("cannot use another node's targets").then_some(()));
+    until("a faulty device is refused", || {
+        zone.ok(1, &["status"]).contains("cannot use another node's targets").then_some(())
+    });
     zone.kill(1);
     assert!(zone.ok(1, &["status"]).contains("while zoneward up is running on both"));
 }

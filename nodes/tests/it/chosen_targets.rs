@@ -60,7 +60,11 @@ fn a_source_lies_only_on_its_targets_and_shares_nothing_also_after_a_prune() {
 fn a_later_choice_leaves_the_shared_sectors_and_a_prune_empties_the_other_target() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);
-    b.says_all(0, &["source", "set", "private", "--target", "usb"], &["remains on target first", "store that data again"]);
+    b.says_all(
+        0,
+        &["source", "set", "private", "--target", "usb"],
+        &["remains on target first", "store that data again"],
+    );
     b.says(0, &["backup"], "is stored again");
     assert_eq!(b.json(&["backup"])["sectors"], 0);
     b.expect(0, &["backup", "private", "--full"]);

@@ -152,7 +152,12 @@ fn a_file_with_a_mistake_changes_nothing_and_the_error_has_its_line() {
         ("[[source]]\npriority = 1\npath = 'nowhere'", 3, 1, "cannot read the source"),
         ("[[source]]\npath = 'private'\ntarget = 'ubs'", 3, 1, "no target named"),
         ("[[source]]\npath = 'private'\ncommand = 'true'", 3, 2, "does not apply"),
-        ("[[source]]\npath = 'private'\ncontinuous = true\nwrite-only = true", 3, 2, "cannot be backed up continuously"),
+        (
+            "[[source]]\npath = 'private'\ncontinuous = true\nwrite-only = true",
+            3,
+            2,
+            "cannot be backed up continuously",
+        ),
         ("[[source]]\npath = 'share/'", 1, 2, "an earlier table"),
         ("[[source]]\npath = 'postgres://a'\nfrom = 'CLOSED'", 1, 8, "postgres://a"),
         ("[[target]]\nname = 'inner'\nurl = 'new/inner'", 3, 4, "overlap"),

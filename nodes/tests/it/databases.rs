@@ -325,7 +325,10 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
         let args = ["restore", "latest", &b.path("src").display().to_string(), "--in-place"];
         let told = b.expect(0, &[&args[..], &["-n"]].concat());
         let goes = format!("{log}: goes; the local version is not in the checkpoint, and will be saved as ");
-        assert!(told.contains(&goes) && told.contains("app.db: replaces a newer local file, which will be saved as "), "{told}");
+        assert!(
+            told.contains(&goes) && told.contains("app.db: replaces a newer local file, which will be saved as "),
+            "{told}"
+        );
         let said = b.expect(0, &args);
         assert!(said.contains(log), "{mode}: the log is not named: {said}");
         assert_eq!(names(&b.path("src")).iter().filter(|n| n.starts_with("app.db")).count(), 1, "{mode}");

@@ -107,9 +107,8 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
         assert!(files_below(&b.path("zone/blocks")).len() <= 2, "block hashes are kept that no disk needs");
 
         let status = b.expect(0, &["status"]);
-        let line = |disk: &str| {
-            status.lines().find(|l| l.contains(&format!("checkpoint on target {disk}: "))).expect(&status)
-        };
+        let line =
+            |disk: &str| status.lines().find(|l| l.contains(&format!("checkpoint on target {disk}: "))).expect(&status);
         assert!(line(away).ends_with("the target is offline") && !line(here).contains("offline"), "{status}");
         let issues = b.status()["troubles"].to_string();
         assert!(!issues.contains("target-") && !issues.contains("copies-missing"), "{status}");

@@ -142,7 +142,10 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     let moved = || fs::read_dir(b.path("out")).unwrap().count() > 1;
     let cut = interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::INT, moved);
     let said = String::from_utf8_lossy(&cut.stderr);
-    assert!(cut.status.code() == Some(130) && said.contains(" may not be in any checkpoint: it was saved as "), "{said}");
+    assert!(
+        cut.status.code() == Some(130) && said.contains(" may not be in any checkpoint: it was saved as "),
+        "{said}"
+    );
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     b.expect(0, &["check", "--read-data"]);
@@ -166,7 +169,8 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
     assert_eq!(number("reliability"), 3, "the recovery kit would be lost with this device");
     fs::rename(b.path("zone/recovery-kit.html"), b.path("printed.html")).unwrap();
     assert_eq!(number("reliability"), 1, "a copy lies at another place");
-    let english = b.says(0, &["--lang", "en", "status"], "safety rating 1 of 7 (1 is best)  safe: even if the whole site");
+    let english =
+        b.says(0, &["--lang", "en", "status"], "safety rating 1 of 7 (1 is best)  safe: even if the whole site");
     assert!(english.contains("zoneward node invite"), "{english}");
     let chinese =
         b.command(&["status"]).env_remove("LC_ALL").env_remove("LC_MESSAGES").env("LANG", "zh_CN.UTF-8").output();

@@ -116,7 +116,11 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
     let b = turned_write_only();
     let victim = second(&b);
     flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
-    b.says_all(0, &["source", "forget-keys", "src"], &["on target target-2 is damaged", "until their copies are stored"]);
+    b.says_all(
+        0,
+        &["source", "forget-keys", "src"],
+        &["on target target-2 is damaged", "until their copies are stored"],
+    );
     let marked = state(&b).copies[&victim.id].clone();
     assert_eq!((marked.state, marked.stored_id), (CopyState::Damaged, None));
     b.expect(0, &["backup"]);

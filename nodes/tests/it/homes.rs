@@ -132,7 +132,11 @@ fn an_unreadable_head_is_written_anew_but_not_by_a_home_that_was_put_back() {
     copy_all(&b.path("old"), &b.path("zone"));
     let refused = back_up_with_unreadable_head(&b).unwrap();
     assert!(head() == newest, "the newer head is gone: {}", text(&refused));
-    assert!(refused.status.code() == Some(3) && text(&refused).contains("may hold newer checkpoints"), "{}", text(&refused));
+    assert!(
+        refused.status.code() == Some(3) && text(&refused).contains("may hold newer checkpoints"),
+        "{}",
+        text(&refused)
+    );
     b.says(4, &["backup"], "ZW-1206");
     // The message's advice lets this state directory go on.
     fs::remove_file(pointer(&b.path("target"))).unwrap();

@@ -35,7 +35,11 @@ fn a_restore_puts_a_file_aside_only_if_its_content_is_not_stored() {
     b.expect(0, &["restore", "1", note_text, "--in-place"]);
     assert_eq!((fs::read(&note).unwrap(), kept_folders(&src).len()), (b"first".to_vec(), 0));
     fs::write(&note, "work of today").unwrap();
-    b.says(0, &["restore", "latest", note_text, "--in-place", "-n"], "replaces a newer local file, which will be saved as");
+    b.says(
+        0,
+        &["restore", "latest", note_text, "--in-place", "-n"],
+        "replaces a newer local file, which will be saved as",
+    );
     assert_eq!(fs::read(&note).unwrap(), b"work of today");
     let summary = lines(&b, &["restore", "latest", note_text, "--in-place"]).pop().unwrap();
     let to = PathBuf::from(summary["put_aside"][0]["kept"].as_str().unwrap());

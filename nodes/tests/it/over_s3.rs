@@ -179,7 +179,10 @@ fn archived_copies_are_named_never_given_up_and_count_again_when_thawed() {
         b.says_all(7, finds_it, &["moved it to archive storage", "zoneward check"]);
         let status = b.expect(0, &["status"]);
         let (to_do, details) = status.split_once("details:").unwrap();
-        assert!(to_do.contains("to archive storage") && !details.contains("newest checkpoints can be restored"), "{status}");
+        assert!(
+            to_do.contains("to archive storage") && !details.contains("newest checkpoints can be restored"),
+            "{status}"
+        );
         b.says(4, &["target", "remove", &cloud], "ZW-1326");
 
         server.repair();

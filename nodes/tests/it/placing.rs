@@ -129,7 +129,10 @@ fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers(
 
     for args in [&["restore", "latest", "--to", "out", "-n"][..], &["restore", "latest", "--to", "out"]] {
         let said = ended_with(0, &on("new", args));
-        assert!(said.contains("no user cat; its files are assigned to root") && said.contains("db has the id 121"), "{said}");
+        assert!(
+            said.contains("no user cat; its files are assigned to root") && said.contains("db has the id 121"),
+            "{said}"
+        );
         assert!(!said.contains("user ann"), "{said}");
     }
     assert_eq!((owners(&b.restored("out")), group(&b.restored("out"))), ([7002, 0, 120], 7060));
@@ -350,7 +353,9 @@ fn a_restored_link_is_not_followed_when_it_is_named_as_the_place() {
     b.expect(0, &["restore", &format!("1:{}", b.arg("src")), "--to", "mirror"]);
     for to in ["mirror/d", "mirror/d/"] {
         let done = b.run(&["restore", &format!("2:{}", b.arg("src/d")), "--to", to, "--overwrite", "always"]);
-        assert!(crate::support::text(&done).contains("an earlier restore created the symlink") && !done.status.success());
+        assert!(
+            crate::support::text(&done).contains("an earlier restore created the symlink") && !done.status.success()
+        );
     }
     assert_eq!(fs::read_to_string(b.path("outside/f")).unwrap(), "precious");
 }

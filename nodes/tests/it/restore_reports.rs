@@ -232,7 +232,10 @@ fn an_ordinary_user_hears_once_that_the_files_are_theirs_now() {
     let said = ann.expects(0, &["restore", "latest", "--to", "first"]);
     let told: Vec<&str> = said.lines().filter(|l| l.starts_with("warning: ")).collect();
     assert!(told.len() == 1 && told[0].contains("50 files"), "{said}");
-    assert!(told[0].contains("only root can restore their original owners") && told[0].matches("/file-").count() <= 3, "{said}");
+    assert!(
+        told[0].contains("only root can restore their original owners") && told[0].matches("/file-").count() <= 3,
+        "{said}"
+    );
     let back = ann.b.path("out/first").join(ann.b.path("src").strip_prefix("/").unwrap());
     assert_eq!(tree(&back), before);
     assert_eq!(back.join("file-1").metadata().unwrap().uid(), ANN);

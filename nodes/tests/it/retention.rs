@@ -90,7 +90,11 @@ fn a_tag_of_the_rules_and_undelete_bring_a_checkpoint_back_for_good() {
     assert_eq!(kept(&b), [1, 6]);
 
     let said = b.expect(0, &["-q", "forget", "--keep-tag", "KEEP", "--keep-tag", "tax"]);
-    for warning in ["KEEP does not match the tag", "no checkpoint has the tag tax", "checkpoint 1, which the retention policy keeps for its tag keep"] {
+    for warning in [
+        "KEEP does not match the tag",
+        "no checkpoint has the tag tax",
+        "checkpoint 1, which the retention policy keeps for its tag keep",
+    ] {
         assert!(said.contains(warning), "{said}");
     }
 }
@@ -113,7 +117,10 @@ fn schedules_limits_and_sources_name_what_a_change_drops() {
     says(&["source", "remove", &src], "schedule daily had no other source");
     says(&["schedule", "limit", "--window", "08:00-18:00", "--upload", "2MiB"], "");
     says(&["schedule", "limit", "--window", "18:00-20:00", "--cpu", "50"], "");
-    says(&["schedule", "limit", "--window", "12:00-13:00", "--cpu", "50"], "no longer applies: upload at most 2.00 MiB/s");
+    says(
+        &["schedule", "limit", "--window", "12:00-13:00", "--cpu", "50"],
+        "no longer applies: upload at most 2.00 MiB/s",
+    );
     says(&["schedule", "limit", "--window", "18:00-20:00", "--upload", "1MiB"], "no longer applies: at most 50 %");
     says(&["schedule", "limit", "--window", "08:00-17:00"], "nothing was removed");
     says(&["dfs", "map", "photos", &src], "");

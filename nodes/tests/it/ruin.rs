@@ -354,7 +354,11 @@ fn the_list_of_kept_backups_names_the_suspect_ones() {
         b.expect(0, &["backup"]);
     }
     let said = b.expect(0, &["recover", "--kept", "--target", "first"]);
-    assert_eq!([1, 2, 3].map(|seq| said.contains(&format!("checkpoint {seq} is newer"))), [false, true, true], "{said}");
+    assert_eq!(
+        [1, 2, 3].map(|seq| said.contains(&format!("checkpoint {seq} is newer"))),
+        [false, true, true],
+        "{said}"
+    );
 }
 
 /// Overwrites the letters with noise from an offset on, and appends a trailer.

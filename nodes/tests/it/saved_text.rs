@@ -36,7 +36,8 @@ fn a_passphrase_and_the_words_open_the_zone_however_they_were_saved() {
         }
     }
     let eighteen = rows.rsplit_once('\n').unwrap().0.as_bytes();
-    for (saved, cause) in [(eighteen, "24 recovery words, but got 18"), (b"caf\xe9 au lait 42", "line 1 is not UTF-8")] {
+    for (saved, cause) in [(eighteen, "24 recovery words, but got 18"), (b"caf\xe9 au lait 42", "line 1 is not UTF-8")]
+    {
         let (code, said) = with_file(&b, saved, &recover);
         assert!(code != Some(0) && said.contains(cause), "{said}");
     }

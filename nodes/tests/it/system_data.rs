@@ -325,7 +325,10 @@ fn a_fire_during_any_backup_finds_that_one_or_the_one_before() {
             assert_eq!(cut.status.code(), None, "{point}: {}", text(&cut));
             for target in ["first", "second"] {
                 let (len, said) = fire(&b, target);
-                assert!(len + 1 >= note(&b) && !said.contains("cannot be read") && !said.contains("cannot read"), "{point}: {said}");
+                assert!(
+                    len + 1 >= note(&b) && !said.contains("cannot be read") && !said.contains("cannot read"),
+                    "{point}: {said}"
+                );
             }
             b.expect(0, &["backup"]);
         }

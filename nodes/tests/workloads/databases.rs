@@ -248,7 +248,11 @@ fn functions_find_each_other_and_pg_cron_stays_with_its_database() {
     let main = live.add_as("main");
     sh.expect(0, &["backup"]);
     sh.expect(0, &["check", "--drill"]);
-    sh.says(0, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/old")], "pg_cron jobs were skipped");
+    sh.says(
+        0,
+        &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/old")],
+        "pg_cron jobs were skipped",
+    );
     let new = Server::new(&sh, POSTGRES, "new");
     sh.expect(0, &["restore", &format!("latest:{main}"), "--into", &new.add_as("new")]);
     assert_eq!([live.types("sql old 'table app.v'"), new.types("sql postgres 'table app.t'")], ["2", "1"]);

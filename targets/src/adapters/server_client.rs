@@ -8,7 +8,6 @@
 mod incoming;
 mod journals;
 mod link;
-mod pin;
 mod reader;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,6 @@ pub(crate) mod files;
 mod folder;
 mod gaps;
 mod handles;
-mod hostkey;
 mod incoming;
 mod login;
 mod packet;

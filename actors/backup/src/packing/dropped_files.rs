@@ -29,8 +29,8 @@ pub(super) fn most_changed(percent: u64) -> Text {
 
 /// The warning for a source that came to this node other than by a restore.
 pub(super) fn maybe_older(seq: u64) -> Text {
-    t!("it may be an outdated copy: there is no record that it was restored on its new node. Checkpoint {seq} has \
-         its previous state")
+    t!("it may be an older copy: there is no record that it was restored on its new node. Checkpoint {seq} has its \
+         previous state")
 }
 
 /// The warnings for a source that held `before` files at its last backup.
@@ -68,7 +68,7 @@ fn left_out(dropped: &DroppedFiles) -> Text {
             "they match an exclude pattern"
         }
     };
-    t!("previously stored files that are no longer backed up: {} ({paths}): {why:t}", dropped.files)
+    t!("stored files that are no longer backed up: {} ({paths}): {why:t}", dropped.files)
 }
 
 /// A full backup compares with nothing, so the files are counted. An unreadable file is not gone.
@@ -90,6 +90,14 @@ fn most_gone(before: u64, counts: &DiffCounts) -> Option<Text> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_warning_is_recognised_by_its_first_words() {
+        let dropped = DroppedFiles { why: DropReason::Mount, files: 1, paths: Vec::new(), more: false };
+        for warning in [left_out(&dropped), maybe_older(1), most_changed(90)] {
+            assert!(is_note(warning.english()), "{warning}");
+        }
+    }
 
     #[test]
     fn files_are_gone_only_if_they_are_neither_left_out_nor_unreadable() {

@@ -1,7 +1,7 @@
 //! Tells a restore whether the checkpoint holds anything at the target of a symlink.
 //!
 //! A restore may find a link where the checkpoint has a folder. If it followed that link into another stored folder,
-//! their files would overwrite each other. So the link policy asks [`extract::Claims`], which this file implements.
+//! their files would overwrite each other. So the link policy asks [`extract::StoredPathLookup`], which this file implements.
 //!
 //! A catalog is read only when a link leads into its source. A path is checked under each name that bind mounts give
 //! it. A catalog that cannot be read must count as holding everything.
@@ -154,7 +154,7 @@ impl CheckpointClaims {
     }
 }
 
-impl extract::Claims for CheckpointClaims {
+impl extract::StoredPathLookup for CheckpointClaims {
     fn leave_free(&self, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
         let mounts = self.mounts.get_or_init(|| mounts().unwrap_or_default());
         for name in shown_at(mounts, path) {
@@ -215,7 +215,7 @@ impl Tree {
         }
     }
 
-    /// [`extract::Claims::leave_free`] for this tree, and for one name of the path.
+    /// [`extract::StoredPathLookup::leave_free`] for this tree, and for one name of the path.
     fn leaves_free(&self, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
         if let Some(in_tree) = below(path, &self.top)
             && (in_tree.is_empty() || !self.surely_lacks(in_tree, link))

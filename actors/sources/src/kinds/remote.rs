@@ -8,7 +8,6 @@ pub mod access_test;
 mod connections;
 mod containers;
 mod download;
-mod encryption;
 mod fetch;
 mod files;
 mod first_login;
@@ -20,17 +19,21 @@ mod patterns;
 mod spool;
 mod walk;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use zoneward_base::message::Text;
 use zoneward_model::records::{Checkpoint, Source};
 use zoneward_model::sources::workloads::{Protocol, Workload};
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::fsx;
 use zoneward_sectors::scan::walk::ExcludeFilter;
-use zoneward_targets::remote::{AddressError, RemoteAddress, RemoteFault};
+use zoneward_targets::remote::{AddressError, ENCRYPTION, ENCRYPTION_REQUIRED, RemoteAddress, RemoteFault};
 use zoneward_targets::{Credentials, Url};
 use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::home::files::ENCRYPTING_SERVERS;
+use zoneward_zone::home::{StateDirError, io_at};
 use zoneward_zone::util::paths::absolute;
 use zoneward_zone::{Zone, open_credentials, seal_credentials};
 
@@ -93,10 +96,10 @@ pub fn try_source(
     stop: &Arc<AtomicBool>,
 ) -> Result<Vec<Text>, ZoneError> {
     let Some(address) = address_of(source) else { return Ok(Vec::new()) };
-    let credentials = encryption::requiring(home, &address, credentials)?;
+    let credentials = requiring_encryption(home, &address, credentials)?;
     let line = RemoteConnections::new(address.clone(), credentials, stop).map_err(|e| e.of(&source.path))?;
     let warnings = try_line(&line, first_login::protocol_of(&address)).map_err(|e| e.of(&source.path))?;
-    encryption::remember(home, &address, &line)?;
+    remember_encryption(home, &address, &line)?;
     Ok(warnings)
 }
 
@@ -176,11 +179,11 @@ impl SourceKind for RemoteKind {
         let credentials =
             credentials.map_err(|_| unfit(source, "its credentials were provided for a different address"))?;
         let home = pass.zone.home.dir();
-        let credentials = encryption::requiring(home, &address, credentials.unwrap_or_default())?;
+        let credentials = requiring_encryption(home, &address, credentials.unwrap_or_default())?;
         let prepared = begin_workload(pass, source)?;
         let line = RemoteConnections::new(address.clone(), credentials, pass.stop).map_err(|e| e.of(&source.path))?;
         if pass.purpose == PassPurpose::Backup {
-            encryption::remember(home, &address, &line)?;
+            remember_encryption(home, &address, &line)?;
         }
         let excludes = without_backups(pass.zone, filter(source).map_err(|e| e.of(&source.path))?);
         Ok(Box::new(RemoteFiles::new(pass, source, prepared, line, excludes)))
@@ -219,4 +222,46 @@ impl SourceKind for RemoteKind {
             LeavingSources::Device(..) => Vec::new(),
         }
     }
+}
+
+// An SMB server chooses at each login whether to encrypt, and somebody on the network can make it seem that it cannot.
+// So this node remembers each server that has encrypted, and requires that of it from then on.
+
+/// The file whose existence says that a server has encrypted. `None` for protocols that have no such choice.
+fn encryption_marker(home: &Path, address: &RemoteAddress) -> Option<PathBuf> {
+    if !matches!(address, RemoteAddress::Smb(_)) {
+        return None;
+    }
+    let (host, port) = address.computer()?;
+    let name = sha256(&[format!("{}:{port}", host.to_lowercase()).as_bytes()]);
+    Some(ENCRYPTING_SERVERS.path(home).join(name.to_string()))
+}
+
+/// The credentials for a login. They require encryption of a server that has encrypted, unless they say otherwise.
+fn requiring_encryption(
+    home: &Path,
+    address: &RemoteAddress,
+    given: Credentials,
+) -> Result<Credentials, StateDirError> {
+    match encryption_marker(home, address) {
+        Some(path) if path.try_exists().map_err(io_at("look for", &path))? => {
+            Ok(given.or(&Credentials::of([(ENCRYPTION, ENCRYPTION_REQUIRED)])))
+        }
+        _ => Ok(given),
+    }
+}
+
+/// Remembers a server if it encrypts. A login that fails is for the caller's next request to report.
+fn remember_encryption(home: &Path, address: &RemoteAddress, line: &RemoteConnections) -> Result<(), StateDirError> {
+    let Some(path) = encryption_marker(home, address) else { return Ok(()) };
+    if path.exists() {
+        return Ok(());
+    }
+    let caveats = line.wait(&line.begin(0, |remote, _| remote.caveats()));
+    if caveats.is_ok_and(|caveats| !caveats.is_unencrypted) {
+        let folder = ENCRYPTING_SERVERS.path(home);
+        fsx::create_dir_all(&folder, 0o700).map_err(io_at("create", &folder))?;
+        fsx::write_durably(&path, &[], 0o600).map_err(io_at("write", &path))?;
+    }
+    Ok(())
 }

@@ -2,7 +2,6 @@
 
 pub mod boot;
 mod definition;
-mod freeze;
 mod machine;
 pub mod new_machine;
 pub(crate) mod restore;

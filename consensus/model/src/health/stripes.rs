@@ -186,7 +186,10 @@ mod tests {
             |answers: String, first| Command::SetStripes { sets: vec![StripeSet { copy: s::copy(1), first, answers }] };
         let right = "A".repeat(1366) + "==";
         for command in [bad(String::new(), 0), bad("?".repeat(1368), 0), bad(right.clone(), u32::MAX - 3)] {
-            assert_eq!(say(&mut state, command), CommandOutcome::Refused(Refusal::Range("the set of precomputed audit answers for a copy")));
+            assert_eq!(
+                say(&mut state, command),
+                CommandOutcome::Refused(Refusal::Range("the set of precomputed audit answers for a copy"))
+            );
         }
         let unknown = Command::SetStripes { sets: vec![StripeSet { copy: s::copy(99), first: 0, answers: right }] };
         assert_eq!(say(&mut state, unknown), CommandOutcome::Refused(Refusal::Unknown("the copy")));

@@ -127,7 +127,7 @@ fn list_page(v: &PageRequest, all: &PeopleView, is_person: bool) -> Page {
     };
     let second = say!(
         v,
-        "Accounts apply only to this node's console. They do not restrict anyone who is root on a node of the zone."
+        "Accounts apply only to this console. They do not restrict anyone who is root on one of your computers."
     );
     let body = html! {
         (back(v, "setup", say!(v, "Setup")))

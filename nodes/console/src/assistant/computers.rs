@@ -115,7 +115,7 @@ pub fn join(v: &PageRequest, retry: &FormRetry) -> Page {
 pub fn joining(v: &PageRequest, j: &JoinProgress, warned: &[Text]) -> Page {
     let (top, rest) = match (&j.end, &j.words) {
         (Some(Ok(is_successor)), _) => {
-            let second = say!(v, "It uses the same backup targets as your other computers.");
+            let second = say!(v, "It stores its backups in the same place as your other computers.");
             let on = if *is_successor { super::missing(v).2 } else { button(v, "folders", say!(v, "Choose folders")) };
             (hero(StatusColor::Good, Icon::Tick, say!(v, "This computer has joined"), second, on), warnings(v, warned))
         }

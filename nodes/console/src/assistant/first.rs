@@ -52,8 +52,8 @@ pub fn passphrase(v: &PageRequest, disk: Option<&AttachedDisk>, retry: &FormRetr
             (new_passphrase(v, say!(v, "Passphrase"), retry))
             label.tick {
                 input type="checkbox" name="thin" checked[retry.is_ticked("thin", "again", true)];
-                (say!(v, "Save space: of older checkpoints, keep one a day for a week, one a week for five weeks, \
-                     and one a month for a year."))
+                (say!(v, "Save space: of older backups, keep one a day for a week, one a week for five weeks, and \
+                     one a month for a year."))
             }
             div { button { (say!(v, "Continue")) } }
         }

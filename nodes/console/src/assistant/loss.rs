@@ -53,7 +53,7 @@ pub fn place(v: &PageRequest, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     live(title, body)
 }
 
-/// `place` is a folder, a login code, or empty.
+/// `place` is a folder, a credentials code, or empty.
 pub fn open(v: &PageRequest, place: &str, retry: &FormRetry) -> Page {
     let title = say!(v, "Enter the 24 recovery words");
     let body = html! {
@@ -61,9 +61,9 @@ pub fn open(v: &PageRequest, place: &str, retry: &FormRetry) -> Page {
         (heading(&title, say!(v, "They are on the first page of the recovery kit. This step changes nothing.")))
         (retry.notice(v, &["secret", "place"]))
         form.card method="post" action=(v.to("open")) autocomplete="off" {
-            (Field::new("place", say!(v, "Folder or login code"))
-                .hint(say!(v, "The last page of the kit has a login code for each NAS or online storage."))
-                .fault(retry.fault(v, "place", say!(v, "This is not a folder or a complete login code."))).lines(place))
+            (Field::new("place", say!(v, "Folder or credentials code"))
+                .hint(say!(v, "The last page of the kit has a credentials code for each NAS or online storage."))
+                .fault(retry.fault(v, "place", say!(v, "This is not a folder or a complete credentials code."))).lines(place))
             (Field::new("secret", say!(v, "The 24 recovery words")).fault(retry.fault(v, "secret", say!(v, "This does not unlock the backups."))).lines(&retry.value("secret", "")))
             div { button { (say!(v, "Find my backups")) } }
         }

@@ -24,7 +24,7 @@ use crate::live;
 use crate::middleware::{foreign_form, is_own_form, read_body, with_headers};
 use crate::widgets::{assets, failures};
 
-/// The longest text is a login code with a private key.
+/// The longest text is a credentials code with a private key.
 const BODY_LEN_MAX: usize = 64 << 10;
 
 struct Door {

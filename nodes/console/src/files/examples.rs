@@ -175,7 +175,7 @@ pub fn examples() -> Vec<Example> {
                 v,
                 "scan.pdf",
                 PreviewedContent::Unshown(t!(
-                    "{program} (package {package}) is not installed on this node",
+                    "the program {program} (package {package}) is not installed on this node",
                     program = "pdftoppm",
                     package = "poppler-utils"
                 )),
@@ -264,7 +264,9 @@ fn a_row_and_a_heading_say_why_something_is_not_there() {
     );
     let shut = hit(FileView { owner_only: true, ..file("a", Some(1), 1.0, 1) });
     assert!(deleted.contains("Download") && !shut.contains("Download") && !shut.contains("checkbox"), "{shut}");
-    assert!(folder(&v, &FilesView { too_early: true, ..newest(documents()) }).body.0.contains("No checkpoint is that old"));
+    assert!(
+        folder(&v, &FilesView { too_early: true, ..newest(documents()) }).body.0.contains("No checkpoint is that old")
+    );
 }
 
 #[test]

@@ -81,7 +81,9 @@ fn others() -> Vec<HealthIssueKind> {
         HealthIssueKind::ClockWrong { ahead_ms: 3_600_000 },
         HealthIssueKind::DatesAhead { ahead_ms: 3 * DAY_MS },
         HealthIssueKind::TargetUnusable { why: Text::plain(denied()) },
-        HealthIssueKind::TargetRolledBack { showed: t!("no head record, although head record {n} was expected", n = 41) },
+        HealthIssueKind::TargetRolledBack {
+            showed: t!("no head record, although head record {n} was expected", n = 41),
+        },
         HealthIssueKind::TargetArchived { sectors: 12 },
         HealthIssueKind::PortTaken { option: "tls".into(), address: "0.0.0.0:7446".into() },
         HealthIssueKind::TargetServerOlder {},

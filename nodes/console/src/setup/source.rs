@@ -16,13 +16,13 @@ use zoneward_ops::text::units::bytes;
 use zoneward_zone::errors::ZoneError;
 
 use super::source_settings::SourceSettingsForm;
-use super::{mirrors, restore_options, states, up};
+use super::{mirrors, states, up};
 use crate::visit::encoded;
 use crate::widgets::addresses;
 use crate::widgets::form::Fields;
 use crate::widgets::parts::{self, StatusColor, callout, command, english, figure, name, named};
 use crate::widgets::retry::{self, FormRetry};
-use crate::{MenuEntry, Page, PageRequest, PageResult, jobs};
+use crate::{MenuEntry, Page, PageRequest, PageResult, alarm, jobs};
 
 #[get("/sources/{id}")]
 pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
@@ -89,7 +89,7 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView, allowed: Allowed, re
         (retry.notice(v, &["excludes"]))
         div #asks .stack data-live { (consent(v, s, allowed)) (refusal(v, s)) (states::troubles(v, setup, &s.id)) }
         section #facts data-live { (figures(v, setup, s)) (facts(v, setup, s)) }
-        section #back data-live { (restore_options::section(v, s)) (jobs::list(v, &setup.jobs, Some(&s.id))) }
+        section #back data-live { (restore_section(v, s)) (jobs::list(v, &setup.jobs, Some(&s.id))) }
         section #mirrors data-live { (mirrors::summary(v, setup, s)) }
         section #settings {
             h2 { (say!(v, "Settings")) }
@@ -234,4 +234,43 @@ fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
             }
         } }
     }
+}
+
+pub fn restore_section(v: &PageRequest, s: &SourceView) -> Markup {
+    let link = |to: String, label: String| html! { a.button.quiet href=(v.to(to)) { (label) } };
+    let files = |label: String| link(format!("files?at={}", encoded(&s.name)), label);
+    let drill = parts::post(v, &addresses::new_job(&s.id), say!(v, "Run a drill now"), true, &[("action", "drill")]);
+    let path = typed(&s.path);
+    let restore = |text: String, into: &str| html! { p.hush { (text) } (command(v, t!("zoneward restore latest:{path} --into {into}"))) };
+    let in_image = say!(v, "Find a file on its disk");
+    html! { @if s.last_success.is_some() && !s.write_only {
+        h2 { (say!(v, "Restore options")) }
+        @match s.workload() {
+            Some(Workload::Database(_)) => div.row {
+                (link(format!("sources/{}/load", s.id), say!(v, "Restore a table or database")))
+                (parts::post(v, &addresses::new_job(&s.id), say!(v, "Start a test instance"), true, &[("action", "start")]))
+                (drill)
+            },
+            Some(Workload::Vm) => {
+                div.row { (files(in_image)) (drill) }
+                (restore(say!(v, "This command restores it as a new virtual machine and starts it immediately:"), &format!("{path}2")))
+            },
+            Some(Workload::Disk) => {
+                p { (files(in_image)) }
+                (restore(say!(v, "This command restores all of it to an empty disk:"), "DEVICE"))
+            },
+            Some(Workload::Docker) => {
+                p { (files(say!(v, "Find a file in its volumes"))) }
+                (restore(say!(v, "This command restores all its volumes under a new name:"), &format!("{path}2")))
+            },
+            Some(Workload::Stream) => (command(v, t!("zoneward cat latest {path}"))),
+            Some(Workload::Remote(_)) | None => div.row {
+                (files(say!(v, "Browse its files")))
+                (alarm::search_button(v, &s.id))
+            },
+        }
+        @if let Some(Workload::Database(_) | Workload::Vm) = s.workload() {
+            p.hush { (say!(v, "A drill starts a separate test instance from the newest checkpoint, to verify that it works.")) }
+        }
+    } }
 }

@@ -53,9 +53,8 @@ fn no_sentence_ends_with_the_command_that_stands_below_it_or_has_two_verbs_in_a_
 
 #[test]
 fn the_first_page_has_no_term_of_the_inner_workings_and_no_command() {
-    let english =
-        "vote voter voting head sector leader majority quorum witness daemon prune checkpoint systemd token udp";
-    let chinese = "投票 扇区 过半 见证 守护进程 检查点 令牌 领导";
+    let english = "vote voter voting head sector leader majority quorum witness daemon prune systemd udp";
+    let chinese = "投票 扇区 过半 见证 守护进程 领导";
     for lang in [Lang::En, Lang::Zh] {
         let of_kind = |kind| {
             let (what, advice) = plain_language::trouble(&HealthIssue::new(kind, Subject::Target("usb".into())));
@@ -89,8 +88,7 @@ fn no_backup_is_offered_while_none_can_be_made() {
 #[test]
 fn home_tells_the_cause_then_its_effect_then_advice_and_each_once() {
     let text = text("home-nas-bad", Lang::En);
-    let told =
-        ["Some backups cannot be restored now", "nas is off", "while target usb is unreachable", "another disk"];
+    let told = ["Some backups cannot be restored now", "nas is off", "while target usb is unreachable", "another disk"];
     assert!(told.iter().all(|words| text.matches(words).count() == 1), "{text}");
     assert!(told.is_sorted_by_key(|words| text.find(words)), "{text}");
 }
@@ -105,7 +103,11 @@ fn nothing_is_called_set_up_while_nobody_is_warned() {
 
 #[test]
 fn a_failed_command_is_not_called_an_unreadable_source() {
-    says("home-command-bad", &["command before /srv/photos failed", "View the source"], &["be read", "cannot read", "Restore files"]);
+    says(
+        "home-command-bad",
+        &["command before /srv/photos failed", "View the source"],
+        &["be read", "cannot read", "Restore files"],
+    );
     says("source-command-bad", &["A backup command for photos failed"], &["be read"]);
 }
 

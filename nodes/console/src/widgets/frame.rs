@@ -126,7 +126,7 @@ pub fn draw(v: &PageRequest, top: Option<&TopBar>, page: &Page) -> Markup {
                         @if page.entry.is_some() { (menu(v, page.entry)) }
                         (languages(v))
                     }
-                    p.lost role="status" { (say!(v, "This node is not responding. This page may be out of date.")) }
+                    p.lost role="status" { (say!(v, "This computer is not responding. This page may be out of date.")) }
                     @if let Some(top) = top { (notes(v, top, page.entry)) }
                 }
                 main #main { (page.body) }

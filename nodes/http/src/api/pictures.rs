@@ -221,7 +221,8 @@ fn convert(
     let content = &mut head.chain(content);
     let Some(converter) = format.converter(size) else { return run("zoneward", PictureJob::Decode, content) };
     let Converter { program, package, .. } = converter;
-    let path = which(program).ok_or_else(|| t!("{program} (package {package}) is not installed on this node"))?;
+    let path =
+        which(program).ok_or_else(|| t!("the program {program} (package {package}) is not installed on this node"))?;
     let png = run(program, PictureJob::Convert { converter, program: &path, gap }, content)?;
     run("zoneward", PictureJob::DecodeConverted, &mut &png[..])
 }

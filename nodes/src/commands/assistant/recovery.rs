@@ -216,7 +216,7 @@ async fn look(desk: Data<AssistantDesk>, v: PageRequest, fields: Fields) -> Assi
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
-        // The login code is filled in again, because it is too long to type twice. So are words with a typo, to be
+        // The credentials code is filled in again, because it is too long to type twice. So are words with a typo, to be
         // corrected.
         Err(problem) => {
             let typed = if has_slip { fields } else { Fields::default() };

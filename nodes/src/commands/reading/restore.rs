@@ -164,9 +164,7 @@ pub(crate) fn report_after_loss(
 ) -> RestoreReport {
     if report.failed_count == 0 {
         for target in zone.unavailable_targets() {
-            report.bad_copies.retain(|why| {
-                !why.english().split_once(": ").is_some_and(|(copy, _)| copy.ends_with(&format!(" {}", target.name)))
-            });
+            report.bad_copies.retain(|why| why.argument("target").is_none_or(|named| *named != target.name.as_str()));
         }
     }
     tell(out, &report, plan.to(), started.elapsed().as_secs_f64());

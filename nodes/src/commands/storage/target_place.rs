@@ -46,7 +46,7 @@ pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     })?;
     if input_file::others_can_read(path) {
         tell(t!(
-            "warning: others can read {0}: chmod 600 {0}",
+            "warning: other users can read {0}: chmod 600 {0}",
             zoneward_ops::i18n::next_commands::path(path.as_os_str().as_encoded_bytes())
         ));
     }

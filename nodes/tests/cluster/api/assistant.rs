@@ -189,7 +189,11 @@ fn the_kit_and_one_target_bring_the_files_back() {
     assert!(says(&wrong, "word 1 is not") && says(&wrong, &format!("{last_words}</textarea>")), "{}", body(&wrong));
     assert!(!says(&open(disk, "a+wrong+passphrase"), "a wrong passphrase"));
     let cut = open("zwt1-cut", &words);
-    assert!(says(&cut, "not a folder or a complete login code") && says(&cut, "zwt1-cut</textarea>") && !says(&cut, &last_words));
+    assert!(
+        says(&cut, "not a folder or a complete credentials code")
+            && says(&cut, "zwt1-cut</textarea>")
+            && !says(&cut, &last_words)
+    );
     assert_eq!(a.takes(&cookie, "/return", ""), "./loss");
     let found = open(disk, &words);
     assert!(says(&found, "Found your backups") && says(&found, &folder), "{}", body(&found));
@@ -205,7 +209,10 @@ fn the_kit_and_one_target_bring_the_files_back() {
     let refused = a.form(&cookie, "/passphrase", &format!("secret=the+old+passphrase&{new}"));
     assert!(says(&refused, "does not unlock") && says(&refused, "<textarea"), "{}", body(&refused));
     for secret in [&*words, PASSPHRASE] {
-        assert!(says(&a.form(&cookie, "/passphrase", &format!("secret={secret}&{new}")), "Your passphrase was changed"));
+        assert!(says(
+            &a.form(&cookie, "/passphrase", &format!("secret={secret}&{new}")),
+            "Your passphrase was changed"
+        ));
     }
 }
 

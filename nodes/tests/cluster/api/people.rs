@@ -253,7 +253,10 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
     assert_eq!(fs::read_to_string(format!("{ann}/letter.txt")).unwrap(), "Dear Bo");
     let audit_log = String::from_utf8_lossy(&d.page(&owner, "/deeds").body).into_owned();
     let newest = audit_log.split("<tr>").nth(1).unwrap();
-    assert!(["Ann", "Restoring to the original location", "ann/letter.txt"].iter().all(|words| newest.contains(words)), "{newest}");
+    assert!(
+        ["Ann", "Restoring to the original location", "ann/letter.txt"].iter().all(|words| newest.contains(words)),
+        "{newest}"
+    );
     assert!(audit_log.contains("Refused") && audit_log.contains("Adding a person"));
     assert!(!d.get(&d.token(&["status:read"]), "/api/v1/activity").ok(200).to_string().contains("letter.txt"));
 

@@ -132,7 +132,8 @@ fn a_channel_is_added_only_if_its_test_arrives_and_no_page_has_its_secrets() {
     until("the other device has it", || (listed()[0]["language"] == "zh").then_some(()));
     let before = hook.requests().len();
     assert!(
-        says(&d.form(&cookie, "/notices/test", "name=webhook"), "A test notification was sent") && hook.requests().len() > before
+        says(&d.form(&cookie, "/notices/test", "name=webhook"), "A test notification was sent")
+            && hook.requests().len() > before
     );
     d.takes(&cookie, "/notices/remove", "name=webhook");
     until("the other device has lost it", || (listed() == json!([])).then_some(()));

@@ -236,7 +236,10 @@ fn channels_come_back_with_a_recovery_and_tell_again_but_no_command_does() {
     fs::remove_dir_all(b.path("zone")).unwrap();
     secret(&b, &words);
     let said = b.expect(0, &["--passphrase-file", "secret", "recover", "--target", "target", "--in-place"]);
-    assert!(said.contains("restored notification channel webhook") && said.contains("channel command ran a command"), "{said}");
+    assert!(
+        said.contains("restored notification channel webhook") && said.contains("channel command ran a command"),
+        "{said}"
+    );
     assert_eq!(names(&b), [json!("webhook")]);
     assert_eq!(fs::metadata(b.path("zone/secrets/notices.json")).unwrap().permissions().mode() & 0o777, 0o600);
     b.expect(0, &["backup"]);

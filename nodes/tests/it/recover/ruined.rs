@@ -48,7 +48,9 @@ fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
     for way in [&["--in-place", "--yes"][..], &["--rest"]] {
         let said = o.recover(0, way);
         assert!(
-            said.contains("was restored with files") && said.contains(&undo(&o)) && !said.contains("working normally again"),
+            said.contains("was restored with files")
+                && said.contains(&undo(&o))
+                && !said.contains("working normally again"),
             "{said}"
         );
         assert_eq!(letters::readable(&o.b.path("src")), 70);
@@ -110,7 +112,10 @@ fn corruption_that_only_moments_hold_gets_a_row() {
     assert!(o.recover(0, &["--target", "one", "--list"]).contains(&undo(&o)));
     fs::remove_file(o.b.path("closed")).unwrap();
     let said = o.recover(0, &["--target", "one", "--in-place", "--yes"]);
-    assert!(said.contains("this recovery point of") && said.contains(&undo(&o)) && !said.contains("working normally again"), "{said}");
+    assert!(
+        said.contains("this recovery point of") && said.contains(&undo(&o)) && !said.contains("working normally again"),
+        "{said}"
+    );
     assert!(o.b.status()["not_back"].to_string().contains("#ruined"));
     o.b.expect(0, &["undo", "src", "--apply"]);
     assert_eq!(letters::readable(&src), 100);

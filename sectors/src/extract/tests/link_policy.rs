@@ -25,7 +25,7 @@ struct Stored {
     things: Things,
 }
 
-impl Claims for Stored {
+impl StoredPathLookup for Stored {
     fn leave_free(&self, path: &Path, link: Option<&[u8]>, _: &[PathBuf]) -> bool {
         let Ok(rest) = path.strip_prefix(&self.top) else { return !self.top.starts_with(path) };
         let mut at = PathBuf::new();

@@ -6,19 +6,22 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use http::{Method, StatusCode};
-use rustls::CertificateError;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use tokio::sync::Semaphore;
 use tower::util::MapFutureLayer;
 use zoneward_base::ids::Digest;
 use zoneward_base::message::{Text, messages};
 
 use super::Timing;
-use super::pin::{self, UnknownCertificate};
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, LINK_TRIES, LINKS_MAX, TRY_PAUSE};
 use crate::transfer::net::{LastHeard, PacedBody, RetryPolicy, Watchdog, causes, reasons, wait};
 use crate::transfer::rate_limit::{Flow, FlowStopped};
 use crate::transfer::runtime::runtime;
+use crate::transfer::tls::{fingerprint, provider};
 use crate::url::ServerUrl;
 
 /// Pieces of a body that are shorter are copied together.
@@ -176,7 +179,7 @@ impl ServerLink {
         // A fixed timeout would end a handshake that only waits behind our own uploads in a router's queue.
         let watched = MapFutureLayer::new(move |connecting| watch_connect(Watchdog::new(&server), timing, connecting));
         let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(pin::config(pin.unwrap_or_default())?)
+            .tls_backend_preconfigured(pinned_config(pin.unwrap_or_default())?)
             .default_headers(HeaderMap::from_iter([(AUTHORIZATION, token)]))
             .http1_only()
             .no_proxy()
@@ -313,4 +316,72 @@ async fn collect(mut body: reqwest::Response, limit: u64, watchdog: &Watchdog) -
         frames.push(gathered.freeze());
     }
     Ok(frames)
+}
+
+#[messages]
+#[derive(Debug, thiserror::Error)]
+#[error("the server's fingerprint is {0}")]
+pub(super) struct UnknownCertificate(pub Digest);
+
+/// Trusts one key, whatever names and dates its certificate shows.
+#[derive(Debug)]
+struct Pinned {
+    pin: Digest,
+    provider: Arc<CryptoProvider>,
+}
+
+pub(super) fn pinned_config(pin: Digest) -> Result<rustls::ClientConfig, Text> {
+    let provider = provider();
+    let pinned = Arc::new(Pinned { pin, provider: provider.clone() });
+    let mut tls = rustls::ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(|e| Text::of(&e))?
+        .dangerous() // The name of rustls for a verifier of one's own.
+        .with_custom_certificate_verifier(pinned)
+        .with_no_client_auth();
+    // A resumed session would skip the key check.
+    tls.resumption = rustls::client::Resumption::disabled();
+    Ok(tls)
+}
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let found =
+            fingerprint(end_entity).map_err(|_| rustls::Error::InvalidCertificate(CertificateError::BadEncoding))?;
+        if found == self.pin {
+            return Ok(ServerCertVerified::assertion());
+        }
+        Err(rustls::Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::new(
+            UnknownCertificate(found),
+        )))))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Err(rustls::Error::General("TLS 1.2 is not supported".into()))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
 }

@@ -209,7 +209,9 @@ mod tests {
     #[test]
     fn a_refusal_brings_the_servers_words_and_they_can_mean_that_it_is_full() {
         let of = |n, said: &str| to_target(SftpError::Status(n, said.into()), Op::Write, "x");
-        assert!(of(DENIED, "account suspended").to_string().contains("(the server refused the request: account suspended)"));
+        assert!(
+            of(DENIED, "account suspended").to_string().contains("(the server refused the request: account suspended)")
+        );
         assert!(matches!(of(4, "Failure"), TargetError::Io { .. }));
         assert!([of(4, "Disk quota exceeded"), of(14, "")].iter().all(|e| matches!(e, TargetError::Full { .. })));
     }

@@ -8,12 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use zoneward_sectors::path_display::show_path;
 use zoneward_sectors::scan::diff::EntryChange;
 use zoneward_sectors::scan::walk::SqliteRole;
 use zoneward_sources::partial_survey::ScanScope;
 use zoneward_sources::ready::SourceVerdict;
 use zoneward_zone::follow_status::LOOK_EVERY;
-use zoneward_zone::util::path_warnings::told;
 
 use super::to_read;
 use crate::journal::spool::COMPACT_LEN;
@@ -114,8 +114,11 @@ impl LateFiles {
     pub fn were_copied(&mut self, databases: Vec<Vec<u8>>, took: Duration, verdict: &SourceVerdict) {
         for path in databases {
             let is_doubtful = verdict.doubtful.contains_key(&path);
-            let is_troubled =
-                is_doubtful || verdict.notes.iter().any(|note| note.english().starts_with(told(&path, "").english()));
+            let is_troubled = is_doubtful
+                || verdict
+                    .notes
+                    .iter()
+                    .any(|note| note.argument("path").is_some_and(|named| named.english() == show_path(&path)));
             if is_doubtful {
                 // Its copy may be inconsistent, so it is reread after its cooldown.
                 self.files.insert(path.clone(), Why::Resting);

@@ -186,7 +186,7 @@ struct DatabaseFile {
 }
 
 impl SweepVisitor for ChainBatch<'_, '_> {
-    type EntryFacts = EntryFacts;
+    type Facts = EntryFacts;
 
     fn read(
         &mut self,

@@ -6,9 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -18,6 +20,7 @@ use parking_lot::Mutex;
 use rustix::fs::fstatvfs;
 use serde_json::{Value, json};
 use zoneward_base::message::Text;
+use zoneward_sectors::child::{script, start_script};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::tree::entry::Entry;
@@ -25,9 +28,10 @@ use zoneward_zone::errors::WorkloadError;
 use zoneward_zone::util::log::{chain, dropped};
 
 use super::machine::device_of;
-use super::{Result, VmBackup, freeze, threads};
+use super::{Result, VmBackup, threads};
 use crate::PassPurpose;
-use crate::kinds::qemu::leftover::{Leftover, REMOVALS, prefix, remove, tidy};
+use crate::kinds::qemu::leftover::{Leftover, REMOVALS, TIDY_S, prefix, remove, tidy};
+use crate::kinds::qemu::libvirt::LibvirtDomain;
 use crate::kinds::qemu::monitor::{MachineAccess, Monitor, QemuWatchdog, text};
 use crate::kinds::shapes::images::{Image, ImageHold, OpenedImages, PreviousEntries};
 use crate::kinds::shared::image::about_machine::Machine;
@@ -147,7 +151,7 @@ pub(super) fn take(
     let is_awake = || Ok::<_, WorkloadError>(moment.monitor.lock().call("query-status", json!({}))?["running"] == true);
     match MachineAccess::of(&backup.source) {
         MachineAccess::Libvirt(domain) if machine.has_agent && is_awake()? => {
-            machine.frozen = freeze::during(&backup.home, &domain, begin)?;
+            machine.frozen = while_frozen(&backup.home, &domain, begin)?;
             if !machine.frozen {
                 opened.notes.push(t!(
                     "the guest agent failed, so the disks are only crash-consistent, as after a power failure"
@@ -415,4 +419,33 @@ impl Drop for MachineSnapshot {
     fn drop(&mut self) {
         self.was_full();
     }
+}
+
+// Briefly freezes a guest's file systems through its agent.
+//
+// A separate shell freezes and thaws, so the guest resumes even if this process is killed or hangs. If the shell dies
+// too, the next run finds a record in the state directory.
+
+/// Prints a line when the guest is frozen, and thaws it when its input ends. Succeeds if the guest was frozen until
+/// then.
+const WATCHDOG: &str = r#"trap '' HUP INT TERM PIPE; uri=$1; name=$2
+ask() { timeout -s KILL 60 virsh -c "$uri" "$1" --domain "$name" >/dev/null; }
+ask domfsfreeze && echo && timeout -s KILL 10 cat >/dev/null; held=$?
+for pause in 1 5 20 0; do ask domfsthaw && break; sleep $pause; done; exit $held"#;
+
+/// Runs `work` in any case. Returns whether the guest was frozen meanwhile.
+pub fn while_frozen(home: &Path, domain: &LibvirtDomain, work: impl FnOnce() -> Result<()>) -> Result<bool> {
+    let word = domain.word(&WaitLimits::unstoppable(TIDY_S))?;
+    let record =
+        record_machine(home, Leftover::Frozen(domain.clone())).map_err(|e| WorkloadError::Failed(chain(&e)))?;
+    let mut shell = script(WATCHDOG);
+    shell.args([domain.uri(), &word]).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut watchdog = start_script("virsh", &mut shell)?;
+    let is_frozen = watchdog.stdout.take().is_some_and(|mut out| out.read_exact(&mut [0]).is_ok());
+    let done = work();
+    // Waiting closes its input.
+    let has_held = watchdog.wait()?.success();
+    // The record stays after a failure, and each later run tries again and reports it.
+    let is_thawed = record.remove().is_ok();
+    done.map(|()| is_frozen && has_held && is_thawed)
 }

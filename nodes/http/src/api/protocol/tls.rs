@@ -22,7 +22,7 @@ pub struct OverTls;
 pub enum PortOpener {
     /// `up --tls`.
     Operator,
-    /// "Let a phone in". Its port serves the console alone.
+    /// "Connect a phone". Its port serves the console alone.
     Console,
 }
 

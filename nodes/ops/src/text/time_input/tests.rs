@@ -58,7 +58,10 @@ fn times_are_read_as_people_type_them() {
     for (why, forms) in [
         ("in the future", "11:00|noon|this sunday|28.12.2026 18:00|2026-12-19|2027-01-01T00:00:00Z"),
         ("skipped by a clock change: write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00", "2026-03-29 02:30"),
-        ("twice because of a clock change: write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00", "2026-10-25 02:30"),
+        (
+            "twice because of a clock change: write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00",
+            "2026-10-25 02:30",
+        ),
         (
             "write a time as in",
             "|7|soon|latest|13/13|9.10|last|at|dec|dec 32|feb 30|monday tuesday|last dec 3|上周|周八|mo|2026-02-30|25:00|8:61|18am|1969-01-01|9999-12-31|2h|:",
