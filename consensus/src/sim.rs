@@ -5,42 +5,15 @@
 //! Consensus, store, planner and `apply` are the product's own. Workers, targets and operators are simulated, and send
 //! the product's commands.
 
-mod acknowledged;
-mod apart;
 mod backups;
 mod client;
-mod clocks;
-mod copies;
 mod device;
 pub(crate) mod eyes;
-mod fencing;
-mod household;
-mod leaders;
-mod levels;
 mod links;
-mod logs;
-mod members;
-mod mirrors;
-mod moves;
 pub(crate) mod net;
-mod newcomers;
-mod nights;
 mod operator;
-mod order;
-mod outages;
-mod promises;
-mod reach;
-mod redundancy;
 pub(crate) mod refetches;
-mod releases;
 mod report;
-mod rogues;
-mod segments;
-mod settle;
-mod slots;
-mod slow_disks;
-mod sources;
-mod states;
 mod steps;
 pub(crate) mod systems;
 #[cfg(test)]
@@ -50,6 +23,39 @@ mod voice;
 mod worker;
 mod world;
 mod zone;
+
+mod invariants {
+    pub(super) mod acknowledged;
+    pub(super) mod copies;
+    pub(super) mod fencing;
+    pub(super) mod leaders;
+    pub(super) mod levels;
+    pub(super) mod logs;
+    pub(super) mod members;
+    pub(super) mod order;
+    pub(super) mod promises;
+    pub(super) mod reach;
+    pub(super) mod redundancy;
+    pub(super) mod segments;
+    pub(super) mod settle;
+    pub(super) mod slots;
+    pub(super) mod sources;
+    pub(super) mod states;
+}
+
+mod stories {
+    pub(super) mod apart;
+    pub(super) mod clocks;
+    pub(super) mod household;
+    pub(super) mod mirrors;
+    pub(super) mod moves;
+    pub(super) mod newcomers;
+    pub(super) mod nights;
+    pub(super) mod outages;
+    pub(super) mod releases;
+    pub(super) mod rogues;
+    pub(super) mod slow_disks;
+}
 
 use std::time::Duration;
 
@@ -61,7 +67,12 @@ use crate::raft::RaftRole;
 use crate::store::tables::StoreHeader;
 
 pub use eyes::Broken;
+use invariants::{
+    acknowledged, copies, fencing, leaders, levels, logs, members, order, promises, reach, redundancy, segments, slots,
+    sources, states,
+};
 pub use report::Report;
+use stories::{apart, clocks, mirrors, newcomers, nights, outages, rogues};
 use world::World;
 pub use zoneward_model::planted::Bug;
 

@@ -332,7 +332,7 @@ fn chosen(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroiz
         }
         first = next;
     }
-    if *first != *prompt(&t!("enter it again"), variable)? {
+    if *first != *prompt(&t!("enter it once more"), variable)? {
         return Err(
             Failure::new(table::PASSPHRASES_DIFFER, "the two passphrases differ").help("nothing was done: try again")
         );

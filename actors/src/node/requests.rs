@@ -97,7 +97,7 @@ impl RunningNode {
         };
         let mut names: Vec<String> = silent.iter().map(name_of).collect();
         names.sort();
-        let text = t!("the zone has no quorum: no response from {}", Text::join(names.iter(), ", "));
+        let text = t!("the zone has no quorum (majority): no response from {}", Text::join(names.iter(), ", "));
         Err(CommandError::NoMajority { text, sent }.into())
     }
 }

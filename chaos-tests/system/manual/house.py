@@ -22,7 +22,7 @@ QUESTIONS = {
     "passphrase on targets": r"(on the targets\? |备份目标上的备份吗？)\[y/N\] $",
     "yes": r"\[(Y/n|y/N)\] $",
     "words": r"^(24 (recovery )?words|24 个恢复词|恢复套件上的)[^\n]*[:：] ?$",
-    "passphrase": r"^[^\n]*(passphrase|enter it again|口令|再输入)[^\n]*[:：] ?$",
+    "passphrase": r"^[^\n]*(passphrase|enter it once more|口令|再输入)[^\n]*[:：] ?$",
     "password": r"^[^\n]*([Pp]assword|密码)[^\n]*[:：] ?$",
     "code": r"^(invite code|邀请码)[:：] ?$",
 }

@@ -103,7 +103,7 @@ pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) ->
         out.say(t!("schedule {name} is new, and runs in addition to: {}", Text::join(others.iter(), ", ")));
     }
     Ok(match schedules::stands(zone.state(), None).get(&name) {
-        Some(ScheduleStatus::Next(at)) => t!("saved schedule {name}; next run on {}", local_time(*at)),
+        Some(ScheduleStatus::Next(at)) => t!("saved schedule {name}; it runs next on {}", local_time(*at)),
         _ => t!("saved schedule {name}"),
     })
 }

@@ -7,50 +7,59 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-mod addresses;
-mod allowed_sources;
-mod apart;
 mod api;
-mod audits;
-mod buckets;
 mod cluster;
 mod config;
-mod continuous;
-mod cut_prunes;
-mod devices;
 mod doctor;
-mod failing_disks;
-mod fire;
-mod friends;
 mod frozen;
-mod full_home;
-mod gate;
-mod heads;
-mod houses;
-mod interruptions;
-mod join_words;
-mod journal_records;
-mod journal_targets;
 mod json;
-mod leaving_nodes;
 mod log;
-mod lost_majority;
-mod majority;
-mod mirrors;
-mod moments;
 mod newcomers;
 mod notices;
-mod parity;
-mod places;
-mod restarts;
-mod returning;
-mod roster;
-mod same_path;
-mod shared_keys;
-mod shared_sources;
-mod side_by_side;
-mod store;
-mod supervision;
-mod through;
-mod votes;
-mod ways_out;
+
+mod membership {
+    pub(crate) mod addresses;
+    pub(crate) mod apart;
+    pub(crate) mod devices;
+    pub(crate) mod join_words;
+    pub(crate) mod leaving_nodes;
+    pub(crate) mod lost_majority;
+    pub(crate) mod majority;
+    pub(crate) mod restarts;
+    pub(crate) mod returning;
+    pub(crate) mod roster;
+    pub(crate) mod shared_keys;
+    pub(crate) mod supervision;
+    pub(crate) mod votes;
+}
+
+mod backing_up {
+    pub(crate) mod allowed_sources;
+    pub(crate) mod buckets;
+    pub(crate) mod continuous;
+    pub(crate) mod gate;
+    pub(crate) mod interruptions;
+    pub(crate) mod journal_records;
+    pub(crate) mod journal_targets;
+    pub(crate) mod mirrors;
+    pub(crate) mod moments;
+    pub(crate) mod same_path;
+    pub(crate) mod shared_sources;
+    pub(crate) mod side_by_side;
+}
+
+mod storage {
+    pub(crate) mod audits;
+    pub(crate) mod borrowed_targets;
+    pub(crate) mod cut_prunes;
+    pub(crate) mod disaster_recovery;
+    pub(crate) mod failing_disks;
+    pub(crate) mod freeing_space;
+    pub(crate) mod friends;
+    pub(crate) mod full_home;
+    pub(crate) mod heads;
+    pub(crate) mod locations;
+    pub(crate) mod parity;
+    pub(crate) mod places;
+    pub(crate) mod store;
+}

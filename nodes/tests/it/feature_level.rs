@@ -2,7 +2,7 @@
 
 use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
 
-use crate::retention::level;
+use crate::storage::retention::level;
 use crate::support::Bench;
 
 #[test]

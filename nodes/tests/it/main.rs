@@ -5,69 +5,81 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-mod adding_targets;
 mod advice;
-mod backlog;
-mod chosen_targets;
 mod command_line;
 mod config;
-mod copies;
-mod damage;
-mod databases;
-mod disks_in_turns;
-mod end_to_end;
 mod explain;
 mod feature_level;
 mod first_steps;
-mod forget;
-mod handed_over;
-mod hashing;
-mod heads;
 mod homes;
-mod hooks_and_snapshots;
 mod important_first;
-mod imports;
-mod in_place;
-mod keys;
 mod languages;
-mod left_out;
-mod linked_paths;
-mod linked_sources;
-mod locked_bucket;
-mod looking;
-mod merged_layers;
-mod minio;
-mod mount;
-mod nested_sources;
-mod one_file;
-mod over_s3;
-mod owner_key;
-mod parity;
-mod parts;
-mod patches;
-mod path_in_checkpoint;
-mod placing;
 mod promises;
-mod recover;
-mod recovery_kit;
-mod restore_reports;
-mod restricted_folders;
-mod retention;
-mod rollback;
-mod ruin;
-mod same_disk;
-mod saved_text;
-mod sealing;
-mod secrets_at_rest;
-mod special_rights;
-mod stored_faults;
-mod stored_or_named;
-mod system_data;
-mod target_server;
-mod targets;
-mod torn_files;
 mod trial;
-mod users;
-mod watching;
-mod write_only;
 mod zone_of_three;
+
+mod backing_up {
+    pub(crate) mod backlog;
+    pub(crate) mod databases;
+    pub(crate) mod end_to_end;
+    pub(crate) mod exclusions;
+    pub(crate) mod hashing;
+    pub(crate) mod hooks_and_snapshots;
+    pub(crate) mod imports;
+    pub(crate) mod linked_sources;
+    pub(crate) mod merged_layers;
+    pub(crate) mod nested_sources;
+    pub(crate) mod parts;
+    pub(crate) mod patches;
+    pub(crate) mod restricted_folders;
+    pub(crate) mod stored_or_named;
+    pub(crate) mod torn_files;
+    pub(crate) mod watching;
+}
+
+mod restoring {
+    pub(crate) mod browsing;
+    pub(crate) mod in_place;
+    pub(crate) mod linked_paths;
+    pub(crate) mod mount;
+    pub(crate) mod one_file;
+    pub(crate) mod owners;
+    pub(crate) mod path_in_checkpoint;
+    pub(crate) mod ransomware;
+    pub(crate) mod recover;
+    pub(crate) mod restore_reports;
+    pub(crate) mod rollback;
+    pub(crate) mod special_rights;
+}
+
+mod storage {
+    pub(crate) mod adding_targets;
+    pub(crate) mod chosen_targets;
+    pub(crate) mod copies;
+    pub(crate) mod damage;
+    pub(crate) mod forget;
+    pub(crate) mod heads;
+    pub(crate) mod locked_bucket;
+    pub(crate) mod minio;
+    pub(crate) mod over_s3;
+    pub(crate) mod parity;
+    pub(crate) mod retention;
+    pub(crate) mod rotating_disks;
+    pub(crate) mod same_disk;
+    pub(crate) mod stored_faults;
+    pub(crate) mod system_data;
+    pub(crate) mod target_server;
+    pub(crate) mod targets;
+}
+
+mod secrets {
+    pub(crate) mod handed_over;
+    pub(crate) mod keys;
+    pub(crate) mod owner_key;
+    pub(crate) mod recovery_kit;
+    pub(crate) mod saved_text;
+    pub(crate) mod sealing;
+    pub(crate) mod secrets_at_rest;
+    pub(crate) mod users;
+    pub(crate) mod write_only;
+}

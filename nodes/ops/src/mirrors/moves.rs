@@ -461,7 +461,7 @@ pub fn takeover(
         {
             let live = state.label(live);
             let me = crate::errors::typed(&state.label(me));
-            return Err(refused(t!("{live} is still responding, and a takeover would lose its latest changes"))
+            return Err(refused(t!("{live} still answers, and a takeover would lose its latest changes"))
                 .help(t!("on {live}: zoneward mirror switch {} --to {me}", word(&source.path))));
         }
         let version = match request.checkpoint.and_then(|id| state.checkpoints.get(&id)) {

@@ -464,8 +464,8 @@ table! {
             commands: [t!("zoneward backup {}", typed(path))];
         }
         FileStuck { path: String, file: String, bytes: u64, tries: u32 } = ("file-stuck", Warning, Source, is_local) {
-            text: "the upload of {file} ({}) in {name} was started {tries} times and never finished: keep its node \
-                 awake for a full backup run, or exclude the file",
+            text: "the upload of {file} ({}) in {name} was started {tries} times and never finished: keep that \
+                 computer awake for a full backup run, or exclude the file",
                 size(*bytes);
             commands: [
                 t!("zoneward backup {}", typed(path)),
