@@ -169,6 +169,17 @@ fn a_copy_beside_the_live_database_does_not_reach_into_it() {
 }
 
 #[test]
+fn a_database_that_is_restored_as_a_file_is_not_reported_as_missing() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "live");
+    sh.expect(0, &["backup", &live.add_as("main")]);
+    let stored = "latest:postgres://main/shop";
+    sh.says_all(2, &["restore", stored, "--to", "back"], &["ZW-1432", "--into"]);
+    sh.says_all(2, &["restore", stored, "--in-place"], &["ZW-1432", "--into"]);
+    sh.says(1, &["restore", "latest:postgres://main/absent", "--to", "back"], "ZW-1602");
+}
+
+#[test]
 fn one_table_keeps_the_columns_whose_type_is_another_table() {
     let Some(sh) = POSTGRES.shell() else { return };
     let live = Server::filled(&sh, POSTGRES, "live");
