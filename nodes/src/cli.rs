@@ -323,7 +323,7 @@ pub struct InitArgs {
     #[arg(long, default_value = init::NAME)]
     pub name: String,
     /// Name of this node [default: its host name]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub node_name: Option<String>,
     /// Write the recovery kit to this file [default: recovery-kit.html in the state directory]
     #[arg(long, value_name = "FILE")]

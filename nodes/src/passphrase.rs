@@ -288,7 +288,7 @@ pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     let from = match file {
         Some(path) => t!("it came from {} ({option}, which overrides {variable})", path.display()),
         None if std::env::var_os(variable).is_some() => {
-            t!("it came from {variable}: correct it, or unset it to be prompted")
+            t!("it came from {variable}; unset that to be prompted")
         }
         None => t!("it was entered at the prompt; you can also provide it with {variable} or {option} FILE"),
     };

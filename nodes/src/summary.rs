@@ -194,15 +194,17 @@ impl BackupSummary {
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
             None => match self.unfinished {
-                Some(seq) => out.say(t!("checkpoint {seq} is unfinished, and resumes automatically when possible")),
+                Some(seq) => out
+                    .say(t!("the backup for checkpoint {seq} is unfinished, and resumes automatically when possible")),
                 None => out.say("nothing was backed up in this run"),
             },
             Some(id) if self.unfinished == Some(self.seq) && state.pruning().is_some_and(|prune| prune.id == id) => {
                 out.say("the prune is unfinished. The daemon or a later backup finishes it")
             }
-            Some(_) if self.unfinished == Some(self.seq) => {
-                out.say(t!("checkpoint {} is unfinished, and resumes automatically when possible", self.seq))
-            }
+            Some(_) if self.unfinished == Some(self.seq) => out.say(t!(
+                "the backup for checkpoint {} is unfinished, and resumes automatically when possible",
+                self.seq
+            )),
             // Its checkpoint only records the failure.
             Some(_) if self.sources.is_empty() && self.refused.iter().any(|f| f.is(table::TOOL_FAILED)) => {
                 out.say("nothing was backed up in this run")

@@ -144,7 +144,7 @@ fn whole(v: &PageRequest, s: &AlarmedSource, is_second: bool) -> Markup {
     let open = if is_loaded { addresses::load(&s.id, &good.on) } else { format!("{files}&on={}", encoded(&good.on)) };
     html! {
         div.card {
-            h2 { @if is_second { (say!(v, "Or roll back everything")) } @else { (say!(v, "If it was not you")) } }
+            h2 { @if is_second { (say!(v, "Or restore the whole source")) } @else { (say!(v, "If it was not you")) } }
             p {
                 @if is_second { (say!(v, "Some kinds of damage cannot be detected. ")) }
                 (named(say!(v, "The last good checkpoint contains all of @ as it was then, without later changes."), &[&s.name]))

@@ -79,7 +79,9 @@ fn failure(waits: &ResyncWait) -> Failure {
             )
         }
         ResyncWait::Majority { newest } => {
-            let failure = failure.why("the other nodes that respond have no quorum without this one");
+            let failure = failure.why(
+                "the state cannot be fetched, because the other nodes that respond have no quorum without this one",
+            );
             match newest {
                 Some(name) => failure.help_elsewhere(t!(
                     "start the other voting nodes. If there are none, or they are permanently lost, run this on \

@@ -212,7 +212,7 @@ fn later_changes_show_and_go_only_when_asked_and_no_backup_goes() {
     assert_eq!(b.json(&["retention", "show"])["forgotten"], json!([]));
 
     let moved = file.replace("usb", "new");
-    assert!(expect(&b, 0, &moved, &["apply", "--remove"]).contains("emptied first"));
+    assert!(expect(&b, 0, &moved, &["apply", "--remove"]).contains("evacuated first"));
     b.expect(0, &["backup"]);
     expect(&b, 0, &moved, &["apply", "--remove"]);
     assert!(!export(&b).contains("usb"));

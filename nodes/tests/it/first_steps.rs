@@ -6,6 +6,8 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use zoneward_ops::zone::recover::STOP_OLD_NODES;
+
 use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, exits, give, noise, start, text, until};
 
 /// A workplace that belongs to a user who is not root, with the program where they can run it. None where this is not
@@ -246,4 +248,45 @@ fn init_names_its_node() {
     assert!(!b.run(&["init", "--target", "target", "--node-name", ""]).status.success());
     b.expect(0, &["init", "--target", "target", "--node-name", "nas"]);
     assert_eq!(b.json(&["node", "ls"])["nodes"][0]["name"], "nas");
+}
+
+#[test]
+fn init_ends_with_two_steps() {
+    for (args, first, second) in [
+        (&["init", "--target", "target"][..], "key show-recovery", "zoneward backup"),
+        (&["init"], "zoneward target add", "key show-recovery"),
+    ] {
+        let said = Bench::new().expect(0, args);
+        let [.., one, two] = Vec::from_iter(said.lines())[..] else { panic!("{said}") };
+        assert!(one.starts_with("  1. ") && one.contains(first), "{said}");
+        assert!(two.starts_with("  2. ") && two.contains(second), "{said}");
+    }
+}
+
+#[test]
+fn status_shows_each_problem_and_each_command_once() {
+    let b = Bench::new();
+    b.write("src/a", b"a");
+    b.init_and_back_up();
+    let (said, status) = (b.expect(0, &["status", "--all"]), b.status());
+    let issues = status["troubles"].as_array().unwrap();
+    assert!(issues.len() > 2, "{status}");
+    for text in issues.iter().map(|issue| issue["text"].as_str().unwrap()) {
+        assert_eq!(said.matches(text).count(), 1, "{text}\n{said}");
+    }
+    assert_eq!(said.matches(status["reliability"]["reason"].as_str().unwrap()).count(), 1, "{said}");
+    assert_eq!(said.matches("zoneward target add URL").count(), 1, "{said}");
+}
+
+#[test]
+fn a_practice_recovery_does_not_tell_the_user_to_stop_the_original_zone() {
+    let b = Bench::new();
+    b.write("src/a", b"a");
+    b.init_and_back_up();
+    b.write("words", b.words());
+    let recover = ["--home", "new", "--passphrase-file", "words", "recover"];
+    let said = b.expect(0, &[&recover[..], &["--target", "target", "--to", "out"]].concat());
+    assert!(!said.contains(STOP_OLD_NODES), "{said}");
+    b.expect(0, &["backup"]);
+    b.says(0, &[&recover[..], &["--finish"]].concat(), STOP_OLD_NODES);
 }

@@ -96,7 +96,7 @@ fn a_project_comes_back_of_one_moment() {
     let starts = docker.types("wc -l <outside/starts");
     docker.types("zoneward source add docker://${NAME}_more --snapshot off; zoneward backup docker://${NAME}_more");
     sh.types("mv outside moved");
-    sh.says(0, &["backup", &source], "could not be restarted after a stop");
+    sh.says(0, &["backup", &source], "would not survive a stop");
     sh.types("mv moved outside");
     assert_eq!(docker.types("wc -l <outside/starts"), starts);
     docker.types("cd $NAME; compose down");

@@ -35,12 +35,12 @@ pub fn page(v: &PageRequest, b: &BackupDetails) -> Page {
     let second = match &c.finished {
         Some(end) if c.complete => {
             let took = v.span(end.ms().saturating_sub(c.started.ms()).div_ceil(1000));
-            say!(v, "Checkpoint {seq}. It started {at} and took {took}.")
+            say!(v, "Checkpoint {seq}. The backup started {at} and took {took}.")
         }
         _ if b.running.is_some() => {
-            say!(v, "Checkpoint {seq}. It started {at}. You can close this page.")
+            say!(v, "Checkpoint {seq}. The backup started {at}. You can close this page.")
         }
-        _ => say!(v, "Checkpoint {seq}. It started {at}. Earlier checkpoints are not affected."),
+        _ => say!(v, "Checkpoint {seq}. The backup started {at}. Earlier checkpoints are not affected."),
     };
     let read: Vec<_> = c.sources.iter().filter(|t| t.state == "done" && c.complete).collect();
     let body = html! {

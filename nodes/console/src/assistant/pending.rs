@@ -96,7 +96,7 @@ fn row(v: &PageRequest, me: &str, t: &HealthIssue) -> Markup {
         }
         (PendingItemKind::Target, _) => last_word(
             say!(v, "It was destroyed"),
-            say!(v, "Backups that were stored only on this target are permanently lost."),
+            say!(v, "Backups that were stored only on this target will be permanently lost."),
             parts::post(v, "rest/remove", say!(v, "Remove this target"), true, &[("name", name)]),
         ),
         _ => to_do::commands(v, t).unwrap_or_default(),

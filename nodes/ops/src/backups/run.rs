@@ -88,7 +88,7 @@ pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId
 }
 
 pub(super) fn stuck(seq: u64, left: &[Text]) -> Failure {
-    Failure::new(table::CHECKPOINT_STUCK, t!("checkpoint {seq} must finish first, but it is waiting"))
+    Failure::new(table::CHECKPOINT_STUCK, t!("the backup for checkpoint {seq} must finish first, but it is waiting"))
         .why(Text::join(left.iter(), "; "))
         .help("this backup has not started: fix what is blocking the earlier one, then run this one again")
 }

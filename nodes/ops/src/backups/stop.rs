@@ -38,7 +38,7 @@ pub fn stop(cx: &OpContext, which: StopSelection) -> Result<OpOutcome<Vec<(Check
     }
     match which {
         StopSelection::Checkpoint { seq, .. } if stopped.is_empty() => {
-            let what = t!("checkpoint {seq} is no longer in progress");
+            let what = t!("the backup for checkpoint {seq} is no longer in progress");
             Err(Failure::new(table::CONFLICT, &what).conflict(what))
         }
         _ => Ok(OpOutcome::new(stopped)),

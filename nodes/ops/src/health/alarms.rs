@@ -100,7 +100,7 @@ pub fn rollback_command(state: &State, me: NodeId, source: &Source, alarm: &Alar
 }
 
 pub fn rollback_advice(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<Text> {
-    Some(t!("to roll all of it back to its earlier state: {}", rollback_command(state, me, source, alarm)?))
+    Some(t!("to restore all of it to its earlier state: {}", rollback_command(state, me, source, alarm)?))
 }
 
 /// Finds the corrupted files of a source, with or without an alarm. Changes nothing.
@@ -111,7 +111,7 @@ pub fn examine(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<U
     let state = zone.state();
     let advice = state.alarm_of(source.id).and_then(|alarm| rollback_advice(state, zone.node(), source, &alarm));
     let name = show_path(&state.name_on(zone.node(), source));
-    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{name} can only be rolled back as a whole"))
+    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{name} can only be restored as a whole"))
         .why("it is not stored file by file")
         .help(advice.unwrap_or_else(|| t!("zoneward checkpoints lists the checkpoints"))))
 }

@@ -64,7 +64,7 @@ pub fn next(step: &NextStep) -> Text {
         NextStep::FixPaths { .. } => "give the node read access to these paths, or exclude them, and back up again",
         NextStep::FixSource { .. } => "fix the cause, then back the source up",
         NextStep::LookAtCopies => "read a sample of every copy; a running daemon does that automatically",
-        NextStep::NameDamage => "see which files in which checkpoints are affected; the newest checkpoints are not",
+        NextStep::NameDamage => "list the affected files and checkpoints; the newest checkpoints are intact",
         NextStep::Restore { .. } => "if the files are gone, restore them to a healthy disk, and back that up",
         NextStep::SaveWhatIsLeft { .. } => {
             "bring the node back online if you can; otherwise see what is lost, save what is left, and forget the \

@@ -136,14 +136,16 @@ fn summary(state: &State, target: &TargetRecord, found: &SoleTargetBackups<'_>, 
             let seq = c.seq;
             let time = local_time(c.content_ms());
             match lacks.len() {
-                0 => t!("newest complete checkpoint on target {name}: {seq} of {time}"),
+                0 => t!("newest complete checkpoint on target {name}: {seq}, from {time}"),
                 1..=NAMED_MAX => {
                     t!(
-                        "newest checkpoint on target {name}: {seq} of {time}, complete except for {}",
+                        "newest checkpoint on target {name}: {seq}, from {time}, complete except for {}",
                         Text::join(lacks.iter(), ", ")
                     )
                 }
-                n => t!("newest checkpoint on target {name}: {seq} of {time}, complete except for {n} of its sources"),
+                n => {
+                    t!("newest checkpoint on target {name}: {seq}, from {time}, complete except for {n} of its sources")
+                }
             }
         }
     };

@@ -206,7 +206,7 @@ pub fn warn_of_export(session: &ConfigSession, out: Out) -> Result<(), Failure> 
         let has_own = has_mirror || settings.as_ref().is_some_and(|settings| settings.has_people);
         if has_own && (settings.is_none() || !session.zone.has_owner_keys()) {
             out.warn(t!(
-                "the people and mirror settings of {} are stored only on that node. To include them, add \
+                "the people and mirror settings of {} cannot be read from this node. To include them, add \
                  --with-owner-key, or export there",
                 state.label(id)
             ));

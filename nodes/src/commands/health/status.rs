@@ -198,13 +198,11 @@ fn issue_line(out: &mut Vec<Text>, issue: &HealthIssue, me: &str) {
     command_lines(out, commands.into_iter().filter(|command| !text.english().contains(command.english())));
 }
 
-/// A command that fixes several problems is shown once.
+/// Leaves out the last commands if they were shown for another problem. Those before a new one stay: it needs them.
 fn command_lines(out: &mut Vec<Text>, commands: impl IntoIterator<Item = Text>) {
-    for line in commands.into_iter().map(|command| t!("      {}", on_one_line(&command))) {
-        if !out.contains(&line) {
-            out.push(line);
-        }
-    }
+    let lines = Vec::from_iter(commands.into_iter().map(|command| t!("      {}", on_one_line(&command))));
+    let needed = lines.iter().rposition(|line| !out.contains(line)).map_or(0, |last| last + 1);
+    out.extend(lines.into_iter().take(needed));
 }
 
 pub(crate) fn step_line(s: &StepReport, node: &str) -> Text {
@@ -329,6 +327,8 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusSnapshot, all: b
         ));
     }
     match all_read(state) {
+        // The damage is among the problems.
+        Some(_) if levels.reliability.number >= 6 || state.copies.values().any(|copy| copy.trouble.is_some()) => {}
         Some(t) => out.push(t!("all stored data was last read and verified as intact on {}", local_time(t))),
         None => out.push(t!("not all stored data has been verified yet: zoneward check --read-data")),
     }

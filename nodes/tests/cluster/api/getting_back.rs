@@ -202,7 +202,10 @@ fn another_device_puts_files_back_only_while_its_own_console_allows_it() {
     fs::write(&file, "newer").unwrap();
     until("the row names its computer", || says(&d.page(&here, "/activity"), ">laptop<").then_some(()));
     let is_refused = || {
-        says(&d.form(&here, &format!("/restores/back?path={file}"), "on=1"), "does not allow restores that are started")
+        says(
+            &d.form(&here, &format!("/restores/back?path={file}"), "on=1"),
+            "does not allow in-place restores that are started",
+        )
     };
     assert_eq!(d.form(&here, "/devices/here/put-back", "others=yes").status, 303);
     assert!(is_refused(), "a device allows it only for itself");

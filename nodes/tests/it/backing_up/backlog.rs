@@ -114,7 +114,7 @@ fn with_one_film() -> Bench {
 #[test]
 fn the_older_backup_is_named_and_the_zone_goes_on_from_it() {
     let b = with_one_film();
-    b.says_all(0, &["status"], &["checkpoint on target cloud: 2 of", "letters it has the newer checkpoint 5 of"]);
+    b.says_all(0, &["status"], &["checkpoint on target cloud: 2, from", "letters it has the newer checkpoint 5 of"]);
     crate::support::copy_all(&b.path("target"), &b.path("spared"));
     burn(&b);
     let in_place = [&RECOVER[..5], &["--in-place"]].concat();

@@ -136,7 +136,7 @@ fn a_prune_merges_the_small_sectors_of_one_disk_and_leaves_the_other_whole() {
     assert!(b.data_sectors().len() < before - 15, "{before} sectors became {}", b.data_sectors().len());
     restores_alone(&b, "b", &[], "fire-b");
     swap(&b, "b", "a");
-    b.says(0, &["status"], "checkpoint on target a: 2 of");
+    b.says(0, &["status"], "checkpoint on target a: 2, from");
     day(20);
     restores_alone(&b, "a", &[], "fire-a");
     assert!(!b.rescue("a", "rescued") || tree(&b.restored("rescued")) == tree(&b.path("src")));
@@ -379,7 +379,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     unplug(&b, "a");
     b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-    b.says(0, &["status"], "checkpoint on target a: 4 of");
+    b.says(0, &["status"], "checkpoint on target a: 4, from");
 }
 
 #[test]
@@ -412,7 +412,7 @@ fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
     fs::remove_dir_all(b.path("zone")).unwrap();
     b.expect(0, &["recover", "--target", "a", "--state-only"]);
     b.expect(0, &["recover", "--finish"]);
-    b.says(0, &["status"], "checkpoint on target a: 1 of");
+    b.says(0, &["status"], "checkpoint on target a: 1, from");
     (0..3).for_each(|_| drop(b.expect(3, &["backup"])));
     swap(&b, "a", "b");
     let head = fs::read(pointer(&b.path("b"))).unwrap();

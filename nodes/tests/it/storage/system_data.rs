@@ -245,7 +245,7 @@ fn a_lost_base_shows_in_the_status_until_the_next_backup() {
     let b = aged(&["second"]);
     let restores = |behind: usize| {
         let said = text(&b.run(&["status", "--all"]));
-        assert!(said.contains(&format!("checkpoint on target first: {} of", note(&b) - behind)), "{said}");
+        assert!(said.contains(&format!("checkpoint on target first: {}, from", note(&b) - behind)), "{said}");
         assert_eq!(fire(&b, "first").0, note(&b) - behind);
     };
     for targets in [&["first", "second"][..], &["first"]] {

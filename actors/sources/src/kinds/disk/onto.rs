@@ -73,7 +73,7 @@ pub fn restore(
         Err(e) => Err(WorkloadError::at(to)(e)),
     };
     if let Err(e) = written {
-        dropped("remove a test instance", std::fs::remove_file(to));
+        dropped("remove a test instance or a partly restored file", std::fs::remove_file(to));
         return Err(e);
     }
     Ok(warnings)

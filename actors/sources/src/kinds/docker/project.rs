@@ -186,8 +186,8 @@ impl Project {
         let own = self.writers.iter().filter(|c| is_own(c)).map(goes_on);
         let paused = self.writers.iter().filter(|c| self.pauses(c)).map(|c| {
             t!(
-                "the container {} could not be restarted after a stop, so it is only paused: its files are \
-                 crash-consistent, as after a power failure",
+                "the container {} would not survive a stop, so it is only paused: its files are crash-consistent, as \
+                 after a power failure",
                 c.name()
             )
         });
@@ -220,8 +220,7 @@ pub(super) fn needs_backup(source: &Source, mount: &Path) -> bool {
 /// The warning about a container that is not quiesced.
 pub(super) fn goes_on(container: &Container) -> Text {
     t!(
-        "the container {} could not be restarted after a stop, so it keeps running and may write while its files are \
-         read",
+        "the container {} would not survive a stop, so it keeps running and may write while its files are read",
         container.name()
     )
 }

@@ -135,7 +135,7 @@ fn new_names(
                 let name = format!("{new}_{}", short.unwrap_or(volume));
                 if short.is_none() {
                     warnings.push(t!(
-                        "specify the volume {name} in the new Compose file; otherwise the new project may use the \
+                        "rename the volume to {name} in the new Compose file; otherwise the new project may use the \
                          live {volume}"
                     ));
                 }

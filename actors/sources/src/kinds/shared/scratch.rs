@@ -50,7 +50,7 @@ pub(crate) fn in_new_folder<T>(dir: &Path, start: impl FnOnce(&str) -> Result<T>
     };
     let lock = File::open(dir)?;
     lock.try_lock().map_err(|_| WorkloadError::Exists(top.into()))?;
-    start(top).inspect_err(|_| dropped("remove a test instance", put_back(dir, before)))
+    start(top).inspect_err(|_| dropped("remove a test instance or a partly restored file", put_back(dir, before)))
 }
 
 /// Empties a folder and gives it its old owner and mode, or removes one that is new.
@@ -140,7 +140,7 @@ impl Scratch {
                 .metadata()
                 .is_ok_and(|m| m.is_dir() && m.uid() == geteuid().as_raw() && m.mode() & 0o777 == 0o711);
             if is_ours && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok()) {
-                dropped("remove a test instance", remove(&entry.path()));
+                dropped("remove a test instance or a partly restored file", remove(&entry.path()));
             }
         }
     }
@@ -148,7 +148,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        dropped("remove a test instance", remove(&self.path));
+        dropped("remove a test instance or a partly restored file", remove(&self.path));
     }
 }
 

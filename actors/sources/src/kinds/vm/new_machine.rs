@@ -70,7 +70,7 @@ impl RestoredMachine {
             if let Err(e) = new.define(&machine, as_stored, &mut made) {
                 let cause = new.stored.cause_of(e);
                 for path in &made {
-                    dropped("remove a test instance", fsx::remove_file(path));
+                    dropped("remove a test instance or a partly restored file", fsx::remove_file(path));
                 }
                 return Err(cause);
             }

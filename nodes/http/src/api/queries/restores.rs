@@ -231,7 +231,7 @@ pub async fn on_device(
         Ok(PutBackReply::NoSuchJob) => Err(no_restore()),
         Ok(PutBackReply::Refused(why)) => Err(Problem::conflict(api.outside(&why))),
         Ok(PutBackReply::NotAllowed) => Err(refused(
-            t!("{name} does not allow restores that are started from other nodes"),
+            t!("{name} does not allow in-place restores that are started from other nodes"),
             t!("start the restore in the console on {name}. The owner can also allow this permanently there, on \
                  that node's page in Setup"),
         )),

@@ -51,8 +51,9 @@ table! {
         RecoveryUnfinished {} = ("recovery-unfinished", Error, Zone, is_local, explains_choice) {
             text: "the recovery is unfinished, so no new backups run";
             full: t!(
-                "{text}: restore the files to their original locations with zoneward recover --in-place. If they are \
-                 already there: zoneward recover --finish"
+                "{text}. If it was only a test, delete this state directory and do nothing else. If the original \
+                 zone is lost, restore the files to their original locations with zoneward recover --in-place. If \
+                 they are already there: zoneward recover --finish"
             );
             commands: ["zoneward recover --in-place", "zoneward recover --finish"];
             choice: either("restore the files to their original locations", "finish the recovery, if they are already there");
@@ -128,7 +129,7 @@ table! {
             commands: ["zoneward backup"];
         }
         NoRoom { checkpoint: u64 } = ("no-room", Warning, Zone) {
-            text: "checkpoint {checkpoint} is blocked, because its target is full: {MORE_SPACE:t}";
+            text: "the backup for checkpoint {checkpoint} is blocked, because its target is full: {MORE_SPACE:t}";
             commands: make_space();
             choice: make_space_choice();
         }
@@ -694,8 +695,7 @@ table! {
         }
 
         KitInHome { path: String } = ("kit-in-home", Warning, Kit, is_advice, is_local) {
-            text: "the recovery kit is still stored in this zone ({path}): print it, keep it elsewhere, and delete \
-                 the file";
+            text: "the recovery kit is still on this node ({path}): print it, keep it elsewhere, and delete the file";
             commands: open_kit(path);
             notify: AlertTiming::monthly(2 * DAY_MS);
             private: [path];
@@ -939,7 +939,7 @@ table! {
             text: "{} missing, because there are too few targets", plural(*copies, "copy is", "copies are");
         }
         CopiesDamaged { copies, targets } = ("copies-damaged", Error, Zone) {
-            text: "{} damaged or lost and not replaced yet; on {}",
+            text: "{} damaged or lost and not replaced yet (target {})",
                 plural(*copies, "copy is", "copies are"), Text::join(targets, ", ");
         }
         Unaudited { copies, target } = ("copies-unaudited", Warning, Zone) {

@@ -162,7 +162,7 @@ pub fn files(
     drop(view);
     if code != exit::OK || !can_finish {
         note_restored(own.home.dir(), &wholly_wanted, checkpoint.seq)?;
-        report_next(person, request, is_all, is_short, code);
+        report_next(person, own.home.dir(), request, is_all, is_short, code);
         for source in &to_undo {
             let name = crate::i18n::next_commands::path(&source.path);
             person.warn(&t!(
@@ -215,7 +215,14 @@ impl Reporter for SilentReporter {
 }
 
 /// The next step of a recovery that is not finished. It `is_short` if a source is left out, older, or only a part.
-fn report_next(reporter: &dyn RecoveryUi, request: &FileRecovery<'_>, is_all: bool, is_short: bool, code: i32) {
+fn report_next(
+    reporter: &dyn RecoveryUi,
+    dir: &Path,
+    request: &FileRecovery<'_>,
+    is_all: bool,
+    is_short: bool,
+    code: i32,
+) {
     match (code, is_all) {
         (exit::OK, true) => {
             reporter.say(&match is_short {
@@ -223,7 +230,8 @@ fn report_next(reporter: &dyn RecoveryUi, request: &FileRecovery<'_>, is_all: bo
                 false => t!("all files are restored to the folder you named"),
             });
             reporter.say(&t!(
-                "if this was a test, you are done: the original zone is unchanged, and you can delete this state directory"
+                "if this was a test, you are done: the original zone is unchanged. Delete the test's state directory, {}",
+                dir.display()
             ));
             reporter.say(&t!(
                 "if the zone is really lost, move the files to their original paths. Backups resume after: zoneward \

@@ -221,8 +221,8 @@ fn remove(session: &mut ConfigSession, record: &ConfigRecord) -> Result<(), Fail
     if session.is_real() && session.state().targets.contains_key(&id) {
         let name = &record.name;
         session.g.out().warn(t!(
-            "target {name} must be emptied first: zoneward target ls shows the progress. Afterwards, apply the file \
-             with --remove again"
+            "target {name} is being evacuated first: zoneward target ls shows the progress. Afterwards, apply the \
+             file with --remove again"
         ));
     }
     Ok(())

@@ -282,8 +282,8 @@ fn restore_files(
     let plan = CheckedRestore::new(zone, id, selection, RestorePlace::Below(to), options(a), person)?;
     let report = restore::run_and_report(person.g, zone, &plan)?;
     out.say(
-        "the zone and the target are unchanged: deleted checkpoints stay deleted, and are removed permanently when \
-         their lock expires",
+        "only files were restored; the zone and the target are unchanged: deleted checkpoints stay deleted, and are \
+         removed permanently when their lock expires",
     );
     Ok(moments::exit_code(view.as_ref(), exit_code(&report)))
 }

@@ -86,6 +86,9 @@ impl CheckpointPath {
             Err(_) if path.is_none() && (is_source || !Self::names_a_backup(first)) => {
                 Self::new(zone, OsStr::new("latest"))?.with(&Some(first.into()))
             }
+            Err(e) if path.is_none() && e.is(table::NO_SUCH_CHECKPOINT) && Path::new(first).exists() => {
+                Err(e.help(t!("if {0} is the name of a file or folder, write ./{0}", first.display())))
+            }
             spot => spot?.with(path),
         }
     }
@@ -122,6 +125,7 @@ impl CheckpointPath {
     pub fn lacks(&self, shown: &str) -> Failure {
         let what = match self.moment_ms {
             Some(ms) => t!("recovery point {} does not contain {shown}", exact(ms)),
+            None if self.text.eq_ignore_ascii_case("latest") => t!("the latest checkpoint does not contain {shown}"),
             None => t!("checkpoint {} does not contain {shown}", self.text),
         };
         Failure::new(table::NO_SUCH_PATH, what)

@@ -62,7 +62,9 @@ impl ImageOverlay {
             _ => WorkloadError::at(&self.path)(e),
         })?;
         let made = Tool::run(&mut create, timeouts).and_then(Tool::text);
-        made.map(drop).inspect_err(|_| dropped("remove a test instance", std::fs::remove_file(&self.path)))
+        made.map(drop).inspect_err(|_| {
+            dropped("remove a test instance or a partly restored file", std::fs::remove_file(&self.path))
+        })
     }
 
     /// Whether the existing file still reads from the backup. Fails if it has any other backing file.

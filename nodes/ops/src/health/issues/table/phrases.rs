@@ -12,7 +12,7 @@ use crate::text::units::{bytes, plural, show_path};
 pub const MORE_SPACE: &str = "give it more space, permanently delete old checkpoints, or add another target";
 
 pub fn work_held(device: &str, metered: bool, checkpoints: &[u64], targets: &[String]) -> Text {
-    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| t!("checkpoint {seq}")));
+    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| t!("the backup for checkpoint {seq}")));
     work.extend(targets.iter().map(|name| t!("copies to {name}")));
     work.push("scheduled backups and checks".into());
     let work = Text::join(work, ", ");
