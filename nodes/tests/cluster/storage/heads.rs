@@ -193,7 +193,7 @@ fn a_target_that_was_set_back_is_named_and_gets_the_newest_head_anew() {
         until(says, || misshown(&zone).filter(|what| what.contains(says)));
         until("it shows the newest head", || fs::read(pointer(&target)).ok().filter(|b| b.len() > 2 && n(b) == newest));
         let status = zone.ok(0, &["status"]);
-        assert!(status.contains("target first returned") && status.contains(says), "{status}");
+        assert!(status.contains("target first showed") && status.contains(says), "{status}");
     }
     zone.ok(0, &["check"]);
 }
