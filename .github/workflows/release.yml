@@ -25,7 +25,7 @@ jobs:
       contents: read
     # A program that is built on a newer system does not start on Debian 12.
     container:
-      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      image: rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
       options: --privileged
       volumes:
         - /usr/bin/docker:/usr/bin/docker:ro

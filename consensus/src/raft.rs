@@ -3,6 +3,7 @@
 //! [`Consensus`] is the handle of one node. It needs a [`Store`](crate::store::Store), a way to the other nodes
 //! ([`PeerNetwork`]), and a caller of [`Consensus::serve`] for the messages that they send. Only this module, its
 //! types, the store and the simulator use openraft.
+#![expect(clippy::result_large_err, reason = "openraft's traits return its large `StorageError`")]
 
 mod address_polling;
 mod admission;

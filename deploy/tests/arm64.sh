@@ -2,29 +2,25 @@
 # arm64.sh PROGRAM: builds Zoneward for arm64 and runs it under QEMU. PROGRAM is a build of the same sources for amd64.
 # Each of the two makes a zone, and the other one checks it, adds to it, restores it and recovers it.
 # Then both are packed as a release, which is tried in containers.
-# Without PROGRAM it only builds. It runs as root on Debian for amd64, and needs micromamba.
+# Without PROGRAM it only builds. It runs as root on Debian for amd64, and needs rustup.
 set -euo pipefail
 native=${1:+$(realpath -e "$1")}
 cd "$(dirname "$(realpath "$0")")/../.."
 top=$PWD
 cache=${ZONEWARD_CI_CACHE:-/var/cache/zoneward-ci}/arm64
 triple=aarch64-unknown-linux-gnu
-# conda-forge has the compiler and the standard library for arm64 in this version.
-rust=1.94.0
 
 packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user attr)
 if ! dpkg -s "${packages[@]}" >/dev/null 2>&1; then
   apt-get update -qq
   apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
 fi
-toolchain=$cache/rust-$rust
-[ -d "$toolchain/lib/rustlib/$triple" ] ||
-  micromamba create -q -y -p "$toolchain" -c conda-forge "rust=$rust" "rust-std-$triple=$rust"
+rustup target add "$triple"
 
 mkdir -p "$cache"
 if [ "$(readlink "$cache/checkout")" != "$top" ]; then
   # Cargo goes by the times of files, so it could take another checkout's builds for ours.
-  rm -rf "$cache/target/$triple"/debug/.fingerprint/zoneward-*
+  rm -rf "$cache/target/$triple"/debug/build/zoneward*
   ln -sfn "$top" "$cache/checkout"
 fi
 # Only the hash of the passphrase is optimised: the rest has little to do here.
@@ -32,9 +28,9 @@ plain=(--config profile.dev.opt-level=0 --config profile.dev.debug=0)
 while read -r crate; do
   plain+=(--config "profile.dev.package.$crate.opt-level=0")
 done < <(sed -nE '/^\[profile.dev.package\]/,$s/(\.| = \{ )opt-level = .*//p' Cargo.toml | grep -vxE 'argon2|blake2')
-RUSTC=$toolchain/bin/rustc CARGO_TARGET_DIR=$cache/target CARGO_INCREMENTAL=0 \
+CARGO_TARGET_DIR=$cache/target CARGO_INCREMENTAL=0 \
   CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
-  "$toolchain/bin/cargo" build -q --locked -p zoneward --bin zoneward --target "$triple" "${plain[@]}"
+  cargo build -q --locked -p zoneward --bin zoneward --target "$triple" "${plain[@]}"
 program=$cache/target/$triple/debug/zoneward
 [ -n "$native" ] || exit 0
 

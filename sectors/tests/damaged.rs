@@ -174,7 +174,7 @@ fn lost(files: Vec<Vec<u8>>) -> BTreeSet<String> {
 fn segment_of(at: usize) -> Option<u64> {
     // The last segment is short, and the leaves follow it.
     let end = SectorLayout::of_raw(SECTOR.trailer.raw_len).unwrap().leaves_at();
-    Some(at.checked_sub(HEADER_LEN)? as u64 / (SEGMENT_LEN as u64 + 16)).filter(|_| (at as u64) < end)
+    ((at as u64) < end).then_some(at.checked_sub(HEADER_LEN)? as u64 / (SEGMENT_LEN as u64 + 16))
 }
 
 /// Where segment `i` of a file begins.

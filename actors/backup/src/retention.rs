@@ -12,7 +12,7 @@ mod torn;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use zoneward_model::commands::Command;
 use zoneward_model::limits::FORGET_MAX;
 use zoneward_model::planning::rotation::held;
@@ -42,7 +42,7 @@ struct PeriodRule {
     count: u32,
     /// The length of a period.
     ms: u64,
-    of: fn(&Zoned) -> PeriodId,
+    of: fn(&ZonedDateTime) -> PeriodId,
 }
 
 /// The reason of a checkpoint that stays only because the owner has not confirmed a shorter policy.
@@ -60,14 +60,14 @@ const CREDIT_PART: u64 = 24;
 
 fn period_rules(rules: &RetentionPolicy) -> [PeriodRule; 5] {
     let period = |name, doubtful, count, hours: u64, of| PeriodRule { name, doubtful, count, ms: hours * HOUR_MS, of };
-    let hour = |z: &Zoned| (i32::from(z.year()) * 366 + i32::from(z.day_of_year()), i32::from(z.hour()));
-    let day = |z: &Zoned| (i32::from(z.year()), i32::from(z.day_of_year()));
-    let week = |z: &Zoned| {
+    let hour = |z: &ZonedDateTime| (i32::from(z.year()) * 366 + i32::from(z.day_of_year()), i32::from(z.hour()));
+    let day = |z: &ZonedDateTime| (i32::from(z.year()), i32::from(z.day_of_year()));
+    let week = |z: &ZonedDateTime| {
         let w = z.date().iso_week_date();
         (i32::from(w.year()), i32::from(w.week()))
     };
-    let month = |z: &Zoned| (i32::from(z.year()), i32::from(z.month()));
-    let year = |z: &Zoned| (i32::from(z.year()), 0);
+    let month = |z: &ZonedDateTime| (i32::from(z.year()), i32::from(z.month()));
+    let year = |z: &ZonedDateTime| (i32::from(z.year()), 0);
     [
         period("hourly", "hourly, clock in doubt", rules.hourly, 1, hour),
         period("daily", "daily, clock in doubt", rules.daily, 24, day),
@@ -77,9 +77,9 @@ fn period_rules(rules: &RetentionPolicy) -> [PeriodRule; 5] {
     ]
 }
 
-fn local(ms: u64, zone: &TimeZone) -> Zoned {
+fn local(ms: u64, zone: &TimeZone) -> ZonedDateTime {
     let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    Zoned::new(at, zone.clone())
+    ZonedDateTime::new(at, zone.clone())
 }
 
 /// Judges every checkpoint that is not forgotten yet, newest first.

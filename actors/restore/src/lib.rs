@@ -327,7 +327,7 @@ fn restore_over_corruption(
 /// A local time, for the name of a folder: `2026-12-18_0115`.
 fn date(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
-        Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M").to_string(),
+        Ok(t) => t.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M").to_string(),
         Err(_) => "unknown".into(),
     }
 }

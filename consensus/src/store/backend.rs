@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use zoneward_base::fsx::{self, FileCall, LockedFile};
 
 use super::StoreError;
@@ -39,26 +39,26 @@ impl FileBackend {
 }
 
 impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         fsx::gate(FileCall::Stat)?;
         Ok(self.0.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        fsx::read_exact_at(&self.0, out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(fsx::read_exact_at(&self.0, out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         fsx::gate(FileCall::Resize)?;
-        self.0.set_len(len)
+        Ok(self.0.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         fsx::gate(FileCall::Sync)?;
-        self.0.sync_data()
+        Ok(self.0.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        fsx::write_all_at(&self.0, data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(fsx::write_all_at(&self.0, data, offset)?)
     }
 }

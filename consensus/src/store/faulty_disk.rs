@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::{Mutex, MutexGuard};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 #[derive(Default)]
 pub(crate) struct DiskLatency {
@@ -144,26 +144,26 @@ impl Trial {
 }
 
 impl StorageBackend for Trial {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let mut d = self.disk();
         d.call()?;
         Ok(d.live.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut d = self.disk();
         d.call()?;
         let at = offset as usize;
-        let bytes = d.live.get(at..at + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let bytes = d.live.get(at..at + out.len()).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(bytes);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(Change::Len(len as usize))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(Change::Len(len as usize))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut d = self.disk();
         d.call()?;
         if d.record {
@@ -174,7 +174,7 @@ impl StorageBackend for Trial {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(Change::Write(offset as usize, data.to_vec()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(Change::Write(offset as usize, data.to_vec()))?)
     }
 }

@@ -10,8 +10,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
+use redb::{BackendError, StorageBackend};
 use zoneward_base::fsx;
 use zoneward_model::records::State;
 
@@ -84,20 +84,20 @@ fn copy_overlap(from: &[u8], from_offset: u64, to: &mut [u8], to_offset: u64) {
 }
 
 impl StorageBackend for Overlay {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.written.lock().len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let written = self.written.lock();
         if offset.saturating_add(out.len() as u64) > written.len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        self.read_through(&written, offset, out)
+        Ok(self.read_through(&written, offset, out)?)
     }
 
     /// redb's lengths are whole pages.
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut written = self.written.lock();
         written.pages.retain(|start, _| *start < len);
         written.file_len = written.file_len.min(len);
@@ -105,11 +105,11 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut written = self.written.lock();
         for start in (offset - offset % PAGE_LEN..offset + data.len() as u64).step_by(PAGE_LEN as usize) {
             let mut page = vec![0; PAGE_LEN as usize];
@@ -178,7 +178,10 @@ mod tests {
         let overlay = Overlay::new(&path).unwrap();
         let read = |offset: u64| {
             let mut bytes = [9; 4];
-            overlay.read(offset, &mut bytes).map(|()| bytes).map_err(|e| e.kind())
+            overlay.read(offset, &mut bytes).map(|()| bytes).map_err(|e| match e {
+                BackendError::Io(e) => e.kind(),
+                other => panic!("{other}"),
+            })
         };
         overlay.write(4095, &[2, 3]).unwrap();
         assert_eq!(read(4094), Ok([1, 2, 3, 1]));

@@ -128,7 +128,7 @@ pub fn feature_level(read: &ReadTransaction) -> Result<u32, StoreError> {
     let key = "zone";
     let mut loader = StateLoader::default();
     let row = match read.open_table(ROWS) {
-        Ok(table) => table.get(key).map_err(unreadable)?,
+        Ok(table) => table.get_owned(key).map_err(unreadable)?,
         Err(TableError::TableDoesNotExist(_)) => None,
         Err(e) => return Err(unreadable(e)),
     };

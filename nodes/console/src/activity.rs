@@ -8,7 +8,7 @@ mod retention;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ServiceConfig};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::backups::NewCheckpoint;
 use zoneward_http::api::queries::activity::{ActivityView, DAYS, PastView};
@@ -75,7 +75,7 @@ async fn stop(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
     }
 }
 
-fn stop_button(v: &PageRequest, id: &str) -> Markup {
+fn stop_button(v: &PageRequest, id: &str) -> Html {
     html! { form method="post" action=(v.to(format!("activity/{id}/stop"))) { button.quiet.small { (say!(v, "Stop")) } } }
 }
 
@@ -132,7 +132,7 @@ fn page(v: &PageRequest, a: &ActivityView) -> Page {
 }
 
 /// When the next backup runs, or what it waits for.
-fn next(v: &PageRequest, schedules: &[ScheduleView]) -> Markup {
+fn next(v: &PageRequest, schedules: &[ScheduleView]) -> Html {
     let first = |state: &str| schedules.iter().filter(|s| s.state == state && s.drill.is_none()).min_by_key(|s| &s.at);
     let when = |s: &ScheduleView| s.at.as_ref().map(|at| v.when(at)).unwrap_or_default();
     html! {
@@ -162,7 +162,7 @@ fn waits_for(v: &PageRequest, s: &ScheduleView) -> String {
     }
 }
 
-fn outcome(v: &PageRequest, outcome: Outcome) -> Markup {
+fn outcome(v: &PageRequest, outcome: Outcome) -> Html {
     match outcome {
         Outcome::Done => state(StatusColor::Good, say!(v, "Done")),
         Outcome::Partial => state(StatusColor::Warn, say!(v, "Incomplete")),
@@ -171,7 +171,7 @@ fn outcome(v: &PageRequest, outcome: Outcome) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, line: &PastView) -> Markup {
+fn row(v: &PageRequest, line: &PastView) -> Html {
     let files = |n: u64| v.many(n, "file", "files");
     let (what, note, result, page) = match &line.event {
         ActivityEvent::Backup {

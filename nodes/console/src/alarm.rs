@@ -7,7 +7,7 @@ pub mod undone;
 
 use actix_web::web::{Data, Path, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::alarms::AlarmView;
 pub use zoneward_http::api::queries::alarms::address;
 use zoneward_http::api::queries::alarms::ransomware::{AlarmedSource, RuinView, alarmed_source, ruin};
@@ -131,7 +131,7 @@ fn last_good(v: &PageRequest, alarm: &AlarmView) -> String {
 }
 
 /// The link to restore the entire source. `is_second`: the page offers an undo first.
-fn whole(v: &PageRequest, s: &AlarmedSource, is_second: bool) -> Markup {
+fn whole(v: &PageRequest, s: &AlarmedSource, is_second: bool) -> Html {
     let Some(alarm) = &s.alarm else { return html! {} };
     let Some(good) = &alarm.last_good else {
         return html! { @if v.is_owner() { div.card {
@@ -164,7 +164,7 @@ fn whole(v: &PageRequest, s: &AlarmedSource, is_second: bool) -> Markup {
 }
 
 /// The answer "that was me".
-fn own_doing(v: &PageRequest, s: &AlarmedSource) -> Markup {
+fn own_doing(v: &PageRequest, s: &AlarmedSource) -> Html {
     if s.alarm.is_none() {
         return html! {};
     }
@@ -184,7 +184,7 @@ fn own_doing(v: &PageRequest, s: &AlarmedSource) -> Markup {
 }
 
 /// The link to the first page of a source's corrupted files, whatever its alarm says.
-pub fn search_button(v: &PageRequest, source: &str) -> Markup {
+pub fn search_button(v: &PageRequest, source: &str) -> Html {
     html! { a.button.quiet href=(v.to(address(source) + "?after=0")) { (say!(v, "Scan for damaged files")) } }
 }
 
@@ -194,12 +194,12 @@ pub fn label(v: &PageRequest, is_of_corruption: bool) -> String {
 }
 
 /// An alarm in two sentences.
-pub fn sentences(v: &PageRequest, alarm: &AlarmView) -> Markup {
+pub fn sentences(v: &PageRequest, alarm: &AlarmView) -> Html {
     html! { p { strong { (named(cause(v, alarm), &[&alarm.name])) (say!(v, ". ")) } (last_good(v, alarm)) } }
 }
 
 /// Warns whoever gets suspect files, and links to the good ones.
-pub fn notices(v: &PageRequest, all: &[AlarmView]) -> Markup {
+pub fn notices(v: &PageRequest, all: &[AlarmView]) -> Html {
     let way = |alarm: &AlarmView| match (alarm.answer, &alarm.last_good) {
         // The source is repaired, so its page has no files.
         (Some(AlarmVerdict::Undone), Some(good)) => (

@@ -12,7 +12,7 @@ pub mod loss;
 pub mod pending;
 pub mod server;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
 
@@ -57,24 +57,24 @@ pub fn respond(v: &PageRequest, page: Page) -> actix_web::HttpResponse {
     crate::widgets::frame::respond(v, None, page)
 }
 
-fn page(title: impl Into<String>, body: Markup) -> Page {
+fn page(title: impl Into<String>, body: Html) -> Page {
     Page::new(None, title, body)
 }
 
 /// A page that follows work under way, or disks that come and go.
-fn live(title: impl Into<String>, body: Markup) -> Page {
+fn live(title: impl Into<String>, body: Html) -> Page {
     Page { alone: true, ..page(title, body).busy(true) }
 }
 
-fn start(v: &PageRequest) -> Markup {
+fn start(v: &PageRequest) -> Html {
     parts::back(v, "", say!(v, "Start"))
 }
 
-fn button(v: &PageRequest, page: &str, label: impl Render) -> Markup {
+fn button(v: &PageRequest, page: &str, label: impl ToHtml) -> Html {
     html! { a.button href=(v.to(page)) { (label) } }
 }
 
-fn failure(v: &PageRequest, failure: &Failure) -> Markup {
+fn failure(v: &PageRequest, failure: &Failure) -> Html {
     crate::widgets::failures::notice(
         v,
         &zoneward_http::api::Problem::new(actix_web::http::StatusCode::CONFLICT, failure.clone()),
@@ -82,11 +82,11 @@ fn failure(v: &PageRequest, failure: &Failure) -> Markup {
 }
 
 /// Shows the warnings of the commands, which have no terminal here.
-fn warnings(v: &PageRequest, all: &[Text]) -> Markup {
+fn warnings(v: &PageRequest, all: &[Text]) -> Html {
     html! { @if !all.is_empty() { (callout(StatusColor::Warn, html! { @for line in all { p { (english_sentence(v, line)) } } })) } }
 }
 
-fn missing(v: &PageRequest) -> (String, String, Markup) {
+fn missing(v: &PageRequest) -> (String, String, Html) {
     (
         say!(v, "Some items are not yet restored on @"),
         say!(v, "A computer was lost. Review the list of what is still missing."),
@@ -95,7 +95,7 @@ fn missing(v: &PageRequest) -> (String, String, Markup) {
 }
 
 /// The field that unlocks the owner's keys.
-fn secret(v: &PageRequest, c: &Computer, retry: &FormRetry) -> Markup {
+fn secret(v: &PageRequest, c: &Computer, retry: &FormRetry) -> Html {
     let fault = retry.fault(v, "secret", say!(v, "This does not unlock the backups."));
     if !c.has_passphrase {
         return Field::new("secret", say!(v, "The 24 recovery words")).fault(fault).lines("");

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_backup::health::check::CheckDepth;
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::ChangeBasis;
@@ -92,7 +92,7 @@ fn page(v: &PageRequest, c: &ChecksView, retry: &FormRetry) -> Page {
     retry.finish(Page::new(MenuEntry::Setup, say!(v, "Checks"), body).busy(running.is_some()))
 }
 
-fn top(v: &PageRequest, last: Option<&CheckJob>) -> Markup {
+fn top(v: &PageRequest, last: Option<&CheckJob>) -> Html {
     let Some(last) = last else {
         let second =
             say!(v, "Zoneward checks them automatically and repairs what it can. You can also run a check now.");
@@ -121,7 +121,7 @@ fn top(v: &PageRequest, last: Option<&CheckJob>) -> Markup {
     hero(tone, tone.icon(), first, second, html! {})
 }
 
-fn details(v: &PageRequest, verdict: &CheckJobVerdict) -> Markup {
+fn details(v: &PageRequest, verdict: &CheckJobVerdict) -> Html {
     let why = |lines: Vec<&Text>| {
         callout(StatusColor::Bad, html! { @for line in lines { p { (english_sentence(v, line)) } } })
     };
@@ -132,7 +132,7 @@ fn details(v: &PageRequest, verdict: &CheckJobVerdict) -> Markup {
     }
 }
 
-fn findings(v: &PageRequest, found: &CheckJobFindings) -> Markup {
+fn findings(v: &PageRequest, found: &CheckJobFindings) -> Html {
     let more = |all: u64, named: usize| html! { @if all > named as u64 { p.hush { (say!(v, "and {n} more", n = all - named as u64)) } } };
     callout(
         if found.has_damage { StatusColor::Bad } else { StatusColor::Warn },
@@ -150,7 +150,7 @@ fn findings(v: &PageRequest, found: &CheckJobFindings) -> Markup {
     )
 }
 
-fn drill(v: &PageRequest, s: &DrillableSource) -> Markup {
+fn drill(v: &PageRequest, s: &DrillableSource) -> Html {
     html! {
         div.card.last {
             div {
@@ -170,7 +170,7 @@ fn drill(v: &PageRequest, s: &DrillableSource) -> Markup {
     }
 }
 
-fn audits(v: &PageRequest, c: &ChecksView, retry: &FormRetry) -> Markup {
+fn audits(v: &PageRequest, c: &ChecksView, retry: &FormRetry) -> Html {
     let every = |seconds: u32| match seconds {
         0 => say!(v, "Never"),
         DAY_S => say!(v, "Every day"),

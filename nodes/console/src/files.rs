@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use actix_web::get;
 use actix_web::web::{Data, ReqData};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::download::download;
 use zoneward_http::api::queries::files as queries;
 use zoneward_http::api::queries::files::{BrowseOptions, FileJobPending, FileView, FilesView};
@@ -33,7 +33,7 @@ use crate::widgets::parts::{StatusColor, callout, command, english_sentence, mom
 #[cfg(test)]
 pub use self::examples::examples;
 
-pub use self::rows::fitting;
+pub use self::rows::{fitting, html_len};
 
 /// How long a page waits for the numbers of versions. Later ones are filled in.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(25);
@@ -124,7 +124,7 @@ pub fn parted(path: &str) -> (&str, &str) {
 }
 
 fn manner(v: &PageRequest, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, Problem> {
-    let end_of = |day: String| day.parse::<jiff::civil::Date>()?.tomorrow()?.to_zoned(v.time_zone.clone());
+    let end_of = |day: String| day.parse::<jiff::civil::Date>()?.tomorrow()?.to_zoned_datetime(v.time_zone.clone());
     let end =
         exact(fields, "day").map(end_of).transpose().map_err(|_| Problem::value("day", "a date such as 2026-12-18"))?;
     let before_ms = end.map(|end| end.timestamp().as_millisecond().max(0).unsigned_abs());
@@ -216,7 +216,7 @@ fn page(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Page {
                 div.row.views { (moments(v, a, f)) (grid::other_view(v, a, f)) }
                 (continuous(v, a, f)) (closed(v, a, f, on.seq))
             };
-            html! { (above) (rows::list(v, a, f, on.seq, top.0.len() + above.0.len())) }
+            html! { (above) (rows::list(v, a, f, on.seq, html_len(&top) + rows::html_len(&above))) }
         }
     };
     let title = match (a.q.as_str(), a.at.as_str()) {
@@ -241,7 +241,7 @@ fn unsearchable(v: &PageRequest, a: &FilesQuery, problem: &Problem) -> Page {
     Page::new(MenuEntry::Files, first, body)
 }
 
-fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
+fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     let Some(on) = &f.on else {
         return html! {
             h1 { @if f.backing_up { (say!(v, "The first backup is running")) } @else { (say!(v, "Nothing is backed up yet")) } }
@@ -279,7 +279,7 @@ fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     }
 }
 
-fn crumbs(v: &PageRequest, a: &FilesQuery) -> Markup {
+fn crumbs(v: &PageRequest, a: &FilesQuery) -> Html {
     let above = std::iter::successors(Some(parted(&a.at).0), |at| Some(parted(at).0)).take_while(|at| *at != "/");
     let above: Vec<&str> = above.take(CRUMBS_MAX + 1).collect();
     html! {
@@ -291,7 +291,7 @@ fn crumbs(v: &PageRequest, a: &FilesQuery) -> Markup {
     }
 }
 
-fn search_field(v: &PageRequest, a: &FilesQuery) -> Markup {
+fn search_field(v: &PageRequest, a: &FilesQuery) -> Html {
     let label = say!(v, "Search by file name");
     html! {
         form.find role="search" action=(v.to("files")) {
@@ -303,11 +303,11 @@ fn search_field(v: &PageRequest, a: &FilesQuery) -> Markup {
 }
 
 /// The links to other times, and to deleted files.
-fn moments(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
+fn moments(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     let link = |to: FilesQuery, label: String| html! { a.button.quiet.small href=(v.to(to.address())) { (label) } };
     let toggle = if a.deleted { say!(v, "Hide deleted files") } else { say!(v, "Show deleted files") };
     let started = f.on.as_ref().and_then(|on| on.started.parse::<jiff::Timestamp>().ok());
-    let day = started.map(|at| at.to_zoned(v.time_zone.clone()).date().to_string());
+    let day = started.map(|at| at.to_zoned_datetime(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
     // The newest backup precedes the newest recovery point.
@@ -340,7 +340,7 @@ fn moments(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
 }
 
 /// The links to recovery points between backups.
-fn continuous(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
+fn continuous(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     let time = a.time.as_ref().map(|time| format!("?time={}", encoded(time))).unwrap_or_default();
     html! {
         @for (id, source) in f.continuous.iter().take(CRUMBS_MAX) {
@@ -353,7 +353,7 @@ fn continuous(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
     }
 }
 
-fn closed(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
+fn closed(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64) -> Html {
     html! {
         @if !f.owner_only.is_empty() && a.q.is_empty() {
             @let first = match f.items.is_empty() {
@@ -369,7 +369,7 @@ fn closed(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
     }
 }
 
-pub fn restore_command(v: &PageRequest, seq: u64, path: &str) -> Markup {
+pub fn restore_command(v: &PageRequest, seq: u64, path: &str) -> Html {
     html! {
         (command(v, t!("zoneward --with-owner-key restore {seq}:{} --to DIR", typed(path))))
         p.hush { (name("DIR")) (say!(v, " is the folder to restore into.")) }
@@ -377,7 +377,7 @@ pub fn restore_command(v: &PageRequest, seq: u64, path: &str) -> Markup {
 }
 
 /// A note on a write-only source, with the command that opens it.
-pub fn owner_only(v: &PageRequest, first: impl maud::Render, command: Markup) -> Markup {
+pub fn owner_only(v: &PageRequest, first: impl maud::ToHtml, command: Html) -> Html {
     callout(
         StatusColor::Warn,
         html! {
@@ -389,7 +389,7 @@ pub fn owner_only(v: &PageRequest, first: impl maud::Render, command: Markup) ->
     )
 }
 
-pub fn being_read(v: &PageRequest, reading: FileJobPending) -> Markup {
+pub fn being_read(v: &PageRequest, reading: FileJobPending) -> Html {
     html! {
         div.running {
             span #reading { (say!(v, "Loading the file list")) }

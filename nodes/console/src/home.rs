@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::alarms::ransomware::shared_source;
 use zoneward_http::api::queries::overview::OverviewView;
 use zoneward_http::api::views::SourceView;
@@ -55,7 +55,7 @@ fn cured(o: &OverviewView) -> Option<&TroubleView> {
     if o.begins_with_cause || is_urgent { Some(first) } else { None }
 }
 
-fn action(v: &PageRequest, o: &OverviewView) -> Markup {
+fn action(v: &PageRequest, o: &OverviewView) -> Html {
     let Some(cured) = cured(o) else {
         let is_idle =
             o.can_back_up && o.running.is_empty() && !o.empty && o.availability.as_ref().is_none_or(|a| a.number < 5);
@@ -94,7 +94,7 @@ fn page(v: &PageRequest, o: &OverviewView) -> Page {
     Page::new(MenuEntry::Home, title, body).busy(!o.running.is_empty() || !o.restoring.is_empty())
 }
 
-fn search(v: &PageRequest) -> Markup {
+fn search(v: &PageRequest) -> Html {
     html! {
         form.find role="search" action=(v.to("files")) {
             input name="q" type="search" required aria-label=(say!(v, "Search all backups for a file"))
@@ -131,7 +131,7 @@ fn family_page(v: &PageRequest, o: &OverviewView) -> Page {
 }
 
 /// The reason for the first line, unless a box below gives it.
-fn why(v: &PageRequest, o: &OverviewView) -> Markup {
+fn why(v: &PageRequest, o: &OverviewView) -> Html {
     let Some(finding) = finding(o) else {
         return html! { @if o.needs_attention { (to_do::reason(v, None)) } };
     };
@@ -152,7 +152,7 @@ fn why(v: &PageRequest, o: &OverviewView) -> Markup {
     }
 }
 
-fn reason(v: &PageRequest, o: &OverviewView) -> Markup {
+fn reason(v: &PageRequest, o: &OverviewView) -> Html {
     html! {
         span #reason { (why(v, o)) }
         @if o.empty && !o.running.is_empty() {
@@ -170,7 +170,7 @@ fn reason(v: &PageRequest, o: &OverviewView) -> Markup {
 }
 
 /// The daemon has neither the 24 words nor a person's consent, so the buttons are the assistant's.
-fn not_back(v: &PageRequest, rows: &[TroubleView]) -> Markup {
+fn not_back(v: &PageRequest, rows: &[TroubleView]) -> Html {
     html! {
         h2 { (say!(v, "Not yet restored")) }
         div.card.stack {
@@ -181,7 +181,7 @@ fn not_back(v: &PageRequest, rows: &[TroubleView]) -> Markup {
     }
 }
 
-fn things_to_do(v: &PageRequest, o: &OverviewView) -> Markup {
+fn things_to_do(v: &PageRequest, o: &OverviewView) -> Html {
     // Before the first backup, the first lines ask for a target too.
     let is_reported = |t: &TroubleView| {
         if matches!(t.trouble.kind, HealthIssueKind::MassChange { .. } | HealthIssueKind::MaybeOlder { .. }) {
@@ -207,7 +207,7 @@ fn things_to_do(v: &PageRequest, o: &OverviewView) -> Markup {
     }
 }
 
-fn figures(v: &PageRequest, o: &OverviewView) -> Markup {
+fn figures(v: &PageRequest, o: &OverviewView) -> Html {
     let unknown = || html! { (say!(v, "Unknown")) };
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
@@ -243,7 +243,7 @@ fn figures(v: &PageRequest, o: &OverviewView) -> Markup {
     }
 }
 
-fn sources(v: &PageRequest, all: &[SourceView]) -> Markup {
+fn sources(v: &PageRequest, all: &[SourceView]) -> Html {
     html! {
         h2 { (say!(v, "Backup sources")) a href=(v.to("setup")) { (say!(v, "Change")) } }
         (table(v, all))
@@ -253,7 +253,7 @@ fn sources(v: &PageRequest, all: &[SourceView]) -> Markup {
     }
 }
 
-fn table(v: &PageRequest, all: &[SourceView]) -> Markup {
+fn table(v: &PageRequest, all: &[SourceView]) -> Html {
     html! {
         table {
             thead { tr {
@@ -267,7 +267,7 @@ fn table(v: &PageRequest, all: &[SourceView]) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, s: &SourceView) -> Markup {
+fn row(v: &PageRequest, s: &SourceView) -> Html {
     let last = html! {
         @match &s.last_success {
             Some(at) if s.refused.is_some() => (state(StatusColor::Warn, v.moment(at))),

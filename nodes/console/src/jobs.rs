@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::jobs::{self, JobAction, JobState, JobView};
 use zoneward_http::api::{Api, Problem};
@@ -71,7 +71,7 @@ fn title(v: &PageRequest, action: &JobAction) -> String {
 }
 
 /// The first line, and the sentence under it.
-fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Markup, String) {
+fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Html, String) {
     let title = title(v, &job.request);
     let began = say!(v, "Started {at}.", at = v.when(&job.started));
     let time = job.result.as_of.as_ref().map(|at| v.when(at)).unwrap_or_default();
@@ -162,7 +162,7 @@ fn client(source: &str, socket: &str) -> String {
 }
 
 /// The buttons after the preview of a takeover. Suspect files leave a choice.
-fn takeover_buttons(v: &PageRequest, job: &JobView, with: &[String], chosen: Option<(&str, &str)>) -> Markup {
+fn takeover_buttons(v: &PageRequest, job: &JobView, with: &[String], chosen: Option<(&str, &str)>) -> Html {
     let confirm = |label: String, quiet: bool, version: Option<(&str, &str)>| {
         let mut fields = vec![("action", "takeover"), ("apply", "on")];
         fields.extend(with.iter().map(|id| ("with", id.as_str())));
@@ -186,7 +186,7 @@ fn takeover_buttons(v: &PageRequest, job: &JobView, with: &[String], chosen: Opt
 }
 
 /// The buttons after a job.
-fn next(v: &PageRequest, job: &JobView) -> Markup {
+fn next(v: &PageRequest, job: &JobView) -> Html {
     let link = |to: String, label: String| html! { p { a.button.quiet href=(v.to(to)) { (label) } } };
     match (job.state, &job.request) {
         (JobState::Done, JobAction::Takeover { with, apply: false, checkpoint, .. }) => {
@@ -250,7 +250,7 @@ fn page(v: &PageRequest, job: &JobView) -> Page {
 }
 
 /// The jobs that run, and the last few: of one source, or of all.
-pub fn list(v: &PageRequest, all: &[JobView], source: Option<&str>) -> Markup {
+pub fn list(v: &PageRequest, all: &[JobView], source: Option<&str>) -> Html {
     let own = all.iter().filter(|job| source.is_none_or(|id| job.source == id)).enumerate();
     html! { @for (_, job) in own.filter(|(n, job)| *n < if source.is_some() { 1 } else { 5 } || !job.state.is_over()) {
         @let (tone, first, _) = verdict(v, job);

@@ -4,7 +4,7 @@ mod changes;
 
 use actix_web::get;
 use actix_web::web::{Data, Path, ReqData};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Api;
 use zoneward_http::api::queries::covered::{CoveredView, covered};
 use zoneward_model::sources::continuous::TimeSpan;
@@ -158,12 +158,12 @@ impl TimelineDrawing<'_> {
         self.v.to(format!("{}?time={time}{range}", addresses::moments(&self.view.id)))
     }
 
-    fn link(&self, ms: u64) -> Markup {
+    fn link(&self, ms: u64) -> Html {
         html! { a href=(self.to(Some(ms), self.asked.range)) { (capital(&self.v.second(&ms))) } }
     }
 
     /// The form and the table do the same for those who use no pointer.
-    fn line(&self) -> Markup {
+    fn line(&self) -> Html {
         let v = self.v;
         let spans = &self.spans[self.spans.len().saturating_sub(GAPS_MAX)..];
         let Some((first, last)) = spans.first().zip(spans.last()) else { return html! {} };
@@ -210,7 +210,7 @@ impl TimelineDrawing<'_> {
     }
 
     /// The ways to restore a time, or the nearest covered ones.
-    fn choice(&self, ms: u64) -> Markup {
+    fn choice(&self, ms: u64) -> Html {
         let v = self.v;
         let source = &self.view.name;
         let time = utc_time(ms);
@@ -249,7 +249,7 @@ impl TimelineDrawing<'_> {
         )
     }
 
-    fn table(&self) -> Markup {
+    fn table(&self) -> Html {
         let v = self.v;
         let older = self.spans.len().saturating_sub(ROWS_MAX);
         let length = |from: u64, until: u64| v.span(until.saturating_sub(from).div_ceil(1000));

@@ -2,7 +2,7 @@
 
 use actix_web::post;
 use actix_web::web::Data;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Api;
 use zoneward_http::api::changes::operate;
 use zoneward_http::api::queries::activity::WorkHolds;
@@ -31,12 +31,12 @@ fn back(fields: &Fields) -> &'static str {
 }
 
 /// `page` is the one that shows it.
-pub fn button(v: &PageRequest, holds: &WorkHolds, page: &str) -> Markup {
+pub fn button(v: &PageRequest, holds: &WorkHolds, page: &str) -> Html {
     let label = say!(v, "Pause transfers for {n} hours", n = DEFAULT_HOURS);
     html! { @if holds.can_pause { (post(v, "pause", label, true, &[("back", page)])) } }
 }
 
-pub fn notes(v: &PageRequest, holds: &WorkHolds, page: &str) -> Markup {
+pub fn notes(v: &PageRequest, holds: &WorkHolds, page: &str) -> Html {
     html! { @for issue in &holds.troubles { (callout(StatusColor::Plain, html! {
         @if let HealthIssueKind::TransfersPaused { until_ms } = &issue.kind {
             p { strong { (say!(v, "Transfers are paused.")) } }

@@ -9,7 +9,7 @@ pub mod sheet;
 
 use actix_web::get;
 use actix_web::web::Data;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Api;
 use zoneward_http::api::queries::recovery::{self as queries, RecoveryView};
 use zoneward_model::health::safety_rating::RatingCause;
@@ -76,7 +76,7 @@ fn summary(v: &PageRequest, r: &RecoveryView) -> (StatusColor, String, String) {
     (tone, first, second)
 }
 
-fn repairs(v: &PageRequest, r: &RecoveryView) -> Markup {
+fn repairs(v: &PageRequest, r: &RecoveryView) -> Html {
     html! {
         h2 { (say!(v, "Repairs")) }
         @for trouble in &r.damage { @match &trouble.trouble.kind {
@@ -101,7 +101,7 @@ fn repairs(v: &PageRequest, r: &RecoveryView) -> Markup {
     }
 }
 
-fn kit(v: &PageRequest, r: &RecoveryView) -> Markup {
+fn kit(v: &PageRequest, r: &RecoveryView) -> Html {
     let on_device = html! { (say!(v, "On ")) (name(&r.device)) };
     let what = say!(
         v,
@@ -148,7 +148,7 @@ fn kit(v: &PageRequest, r: &RecoveryView) -> Markup {
     }
 }
 
-fn loss(v: &PageRequest, r: &RecoveryView) -> Markup {
+fn loss(v: &PageRequest, r: &RecoveryView) -> Html {
     html! {
         h2 { (say!(v, "What to do after data loss")) }
         div.card { dl.facts {
@@ -181,7 +181,7 @@ fn loss(v: &PageRequest, r: &RecoveryView) -> Markup {
     }
 }
 
-fn rollback(v: &PageRequest, r: &RecoveryView) -> Markup {
+fn rollback(v: &PageRequest, r: &RecoveryView) -> Html {
     html! {
         @if let Some(seq) = r.last_checkpoint {
             h2 { (say!(v, "Roll back to an earlier checkpoint")) }

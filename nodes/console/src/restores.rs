@@ -6,7 +6,7 @@ pub mod new;
 
 use actix_web::web::{Data, Path, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_actors::roles::restorer::put_back::PutBackCall;
 use zoneward_http::api::queries::restores as queries;
 use zoneward_http::api::queries::restores::RestoreView;
@@ -15,7 +15,7 @@ use zoneward_ops::text::units::{bytes, count};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::RestoreId;
 
-use super::files::fitting;
+use super::files::{fitting, html_len};
 use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::Fields;
@@ -91,7 +91,7 @@ fn page(v: &PageRequest, r: &RestoreView) -> Page {
     Page::new(if v.is_owner() { MenuEntry::Activity } else { MenuEntry::Files }, first, body).busy(r.ended.is_none())
 }
 
-fn summary(v: &PageRequest, r: &RestoreView) -> (StatusColor, String, Markup) {
+fn summary(v: &PageRequest, r: &RestoreView) -> (StatusColor, String, Html) {
     let files = |n| v.many(n, "file", "files");
     let may_close = say!(v, "You can close this page. The restore continues, even after a restart.");
     let (tone, first, second) = match r.state {
@@ -150,7 +150,7 @@ fn summary(v: &PageRequest, r: &RestoreView) -> (StatusColor, String, Markup) {
     (if is_suspect { StatusColor::Warn } else { tone }, first, html! { (second) })
 }
 
-fn progress(v: &PageRequest, r: &RestoreView) -> Markup {
+fn progress(v: &PageRequest, r: &RestoreView) -> Html {
     let label = match (&r.waits_for, r.total_files) {
         (Some(why), _) => html! { (say!(v, "Waiting: ")) (english(v, why)) },
         (None, Some(total)) => {
@@ -169,7 +169,7 @@ fn progress(v: &PageRequest, r: &RestoreView) -> Markup {
     running(v, "restoring", label, &figures, stop_it)
 }
 
-fn paths(v: &PageRequest, all: &[String]) -> Markup {
+fn paths(v: &PageRequest, all: &[String]) -> Html {
     html! {
         ul.paths {
             @for path in all.iter().take(PATHS_SHOWN) { li { (name(path)) } }
@@ -179,7 +179,7 @@ fn paths(v: &PageRequest, all: &[String]) -> Markup {
     }
 }
 
-fn facts(v: &PageRequest, r: &RestoreView) -> Markup {
+fn facts(v: &PageRequest, r: &RestoreView) -> Html {
     html! {
         div.card { dl.facts {
             dt { (say!(v, "Destination folder")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
@@ -194,7 +194,7 @@ fn facts(v: &PageRequest, r: &RestoreView) -> Markup {
 }
 
 /// Things that are not quite as they were stored.
-fn notes(v: &PageRequest, r: &RestoreView) -> Markup {
+fn notes(v: &PageRequest, r: &RestoreView) -> Html {
     let files = |n| v.many(n, "file", "files");
     html! {
         @if r.warnings + r.withheld + r.put_aside_count > 0 {
@@ -217,12 +217,12 @@ fn notes(v: &PageRequest, r: &RestoreView) -> Markup {
     }
 }
 
-fn failures(v: &PageRequest, r: &RestoreView) -> Markup {
+fn failures(v: &PageRequest, r: &RestoreView) -> Html {
     let row = |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
-    let rows = fitting(r.failed_paths.iter().map(row), facts(v, r).0.len() + 2000);
+    let rows = fitting(r.failed_paths.iter().map(row), html_len(&facts(v, r)) + 2000);
     let rest = r.failed.saturating_sub(rows.len() as u64);
-    let used: usize = rows.iter().map(|row| row.0.len()).sum();
-    let torn = fitting(r.torn.iter().map(row), facts(v, r).0.len() + used + 2000);
+    let used: usize = rows.iter().map(html_len).sum();
+    let torn = fitting(r.torn.iter().map(row), html_len(&facts(v, r)) + used + 2000);
     html! {
         @if !torn.is_empty() {
             h2 { (say!(v, "Possibly corrupt")) }

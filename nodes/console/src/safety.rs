@@ -5,7 +5,7 @@ mod examples;
 
 use actix_web::get;
 use actix_web::web::Data;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::overview::Safety;
 use zoneward_http::api::{Api, queries};
 use zoneward_ops::health::issues::Severity;
@@ -53,7 +53,7 @@ fn page(v: &PageRequest, s: &Safety) -> Page {
     Page::new(MenuEntry::Home, say!(v, "Safety"), body)
 }
 
-fn ladder(v: &PageRequest, which: RatingKind, current: u8) -> Markup {
+fn ladder(v: &PageRequest, which: RatingKind, current: u8) -> Html {
     let (title, letter) = match which {
         RatingKind::Reliability => (say!(v, "Safety rating: what you could lose"), 'R'),
         RatingKind::Availability => (say!(v, "Availability rating: what works now"), 'A'),

@@ -24,7 +24,7 @@ mod target_test;
 
 use actix_web::get;
 use actix_web::web::{Data, ServiceConfig};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::{Api, queries};
 use zoneward_ops::bucket_store::{DiskView, StoreDiskState, StoreView};
@@ -63,14 +63,14 @@ async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
 }
 
 /// The link from a page of one entry to the lists.
-fn up(v: &PageRequest) -> Markup {
+fn up(v: &PageRequest) -> Html {
     back(v, "setup", say!(v, "Setup"))
 }
 
 struct Row {
     page: String,
     name: String,
-    note: Markup,
+    note: Html,
     standing: SetupStatus,
 }
 
@@ -140,7 +140,7 @@ fn page(v: &PageRequest, setup: &Setup) -> Page {
 }
 
 /// `id` is also the folder of the entries' pages.
-fn list(v: &PageRequest, id: &str, [title, add]: [String; 2], advice: Option<String>, mut rows: Vec<Row>) -> Markup {
+fn list(v: &PageRequest, id: &str, [title, add]: [String; 2], advice: Option<String>, mut rows: Vec<Row>) -> Html {
     rows.sort_by_key(|row| row.standing.rank());
     let new = v.to(format!("{id}/new"));
     html! {
@@ -156,7 +156,7 @@ fn list(v: &PageRequest, id: &str, [title, add]: [String; 2], advice: Option<Str
     }
 }
 
-fn table(v: &PageRequest, rows: &[Row]) -> Markup {
+fn table(v: &PageRequest, rows: &[Row]) -> Html {
     html! {
         table.entries { tbody { @for row in rows { tr {
             th scope="row" { a href=(v.to(&row.page)) { (name(&row.name)) } span.hush { (row.note) } }

@@ -1,6 +1,6 @@
 //! A problem as a box: its sentence, and the button or the commands that repair it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::{NextStep, RatingCause};
 use zoneward_ops::health::issues::safety_rating as level_text;
@@ -91,7 +91,7 @@ fn cure(v: &PageRequest, t: &TroubleView) -> Option<Remedy> {
 }
 
 /// The button for a problem, if the console can do or show something.
-pub fn button(v: &PageRequest, t: &TroubleView, quiet: bool) -> Option<Markup> {
+pub fn button(v: &PageRequest, t: &TroubleView, quiet: bool) -> Option<Html> {
     Some(match cure(v, t)? {
         Remedy::BackUp => post(v, "backups", say!(v, "Back up now"), quiet, &[]),
         Remedy::Open(page, label) => html! { a.button.quiet[quiet] href=(v.to(page)) { (label) } },
@@ -99,7 +99,7 @@ pub fn button(v: &PageRequest, t: &TroubleView, quiet: bool) -> Option<Markup> {
 }
 
 /// The sentence below the first line of Home and Safety.
-pub fn reason(v: &PageRequest, cause: Option<&RatingCause>) -> Markup {
+pub fn reason(v: &PageRequest, cause: Option<&RatingCause>) -> Html {
     match cause {
         Some(cause) => sentence(v, level_text::cause(cause), ""),
         None => {
@@ -116,12 +116,12 @@ pub fn tone(t: &TroubleView) -> StatusColor {
     }
 }
 
-fn text(v: &PageRequest, t: &TroubleView, (what, advice): (Text, Option<Text>)) -> Markup {
+fn text(v: &PageRequest, t: &TroubleView, (what, advice): (Text, Option<Text>)) -> Html {
     html! { p { (sentence(v, &what, t.subject.name())) @if let Some(advice) = advice { (gap(v)) (sentence(v, &advice, "")) } } }
 }
 
 /// The button that snoozes a problem.
-pub fn later(v: &PageRequest, t: &TroubleView) -> Markup {
+pub fn later(v: &PageRequest, t: &TroubleView) -> Html {
     html! {
         form method="post" action=(v.to("later")) {
             button.bare name="key" value=(t.key) { (say!(v, "Remind me in 7 days")) }
@@ -130,7 +130,7 @@ pub fn later(v: &PageRequest, t: &TroubleView) -> Markup {
 }
 
 /// On Home: one button, and perhaps one to snooze it.
-pub fn short(v: &PageRequest, t: &TroubleView, may_put_off: bool) -> Markup {
+pub fn short(v: &PageRequest, t: &TroubleView, may_put_off: bool) -> Html {
     let tone = if t.severity == Severity::Error { StatusColor::Bad } else { StatusColor::Warn };
     let details = || html! { a.button.quiet href=(v.to("safety")) { (say!(v, "See what to do")) } };
     callout(
@@ -146,7 +146,7 @@ pub fn short(v: &PageRequest, t: &TroubleView, may_put_off: bool) -> Markup {
 }
 
 /// A problem's commands, if they can help now: one, a choice of two, or numbered steps.
-pub fn commands(v: &PageRequest, t: &HealthIssue) -> Option<Markup> {
+pub fn commands(v: &PageRequest, t: &HealthIssue) -> Option<Html> {
     let mut all = t.commands();
     let ways = t.kind.choice();
     if ways.is_some() && matches!(t.kind, HealthIssueKind::Rollback { .. }) {
@@ -186,7 +186,7 @@ pub fn commands(v: &PageRequest, t: &HealthIssue) -> Option<Markup> {
 }
 
 /// With its commands.
-pub fn full(v: &PageRequest, t: &TroubleView) -> Markup {
+pub fn full(v: &PageRequest, t: &TroubleView) -> Html {
     let typed = commands(v, &t.trouble);
     callout(
         tone(t),

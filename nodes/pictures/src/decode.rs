@@ -106,7 +106,8 @@ fn jpeg_pixels(mut decoder: Jpeg<'_>, side: u16) -> Result<Raster> {
         Some(PixelFormat::L8 | PixelFormat::RGB24) => {}
         Some(PixelFormat::CMYK32) => {
             let light = |ink: u8, black: u8| (u16::from(!ink) * u16::from(!black) / 255) as u8;
-            bytes = bytes.chunks_exact(4).flat_map(|inks| [0, 1, 2].map(|n| light(inks[n], inks[3]))).collect();
+            bytes =
+                bytes.as_chunks::<4>().0.iter().flat_map(|inks| [0, 1, 2].map(|n| light(inks[n], inks[3]))).collect();
         }
         _ => return Err(t!("cannot preview a lossless JPEG with this bit depth").into()),
     }

@@ -1,7 +1,6 @@
 //! The command line's side of the socket in the state directory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -299,20 +298,20 @@ impl DaemonClient {
             tokio::select! {
                 biased;
                 answer = timeout(WAIT, self.exchange(method, path, body)) => answer.unwrap_or(Err(ClientError::Late)),
-                never = self.explain(path) => match never {},
+                never = self.explain(path) => never,
             }
         })
     }
 
     /// Reports what a slow request waits for: a daemon that hangs, or a voter.
-    async fn explain(&self, path: &str) -> Infallible {
-        let Some(timeouts) = &self.timeouts else { return std::future::pending().await };
+    async fn explain(&self, path: &str) -> ! {
+        let Some(timeouts) = &self.timeouts else { std::future::pending::<!>().await };
         loop {
             sleep(SLOW).await;
             if self.is_silent().await {
                 timeouts.report_silence();
                 // Each further request would only fill its queue.
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             } else if needs_voters(path)
                 && path != MAJORITY
                 && let Err(ClientError::Refused(r)) = self.exchange(Method::GET, MAJORITY, Bytes::new()).await

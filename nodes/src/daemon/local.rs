@@ -206,6 +206,7 @@ fn refused(e: &ZoneError) -> HttpResponse {
 }
 
 /// Runs work that may wait for other nodes off the server's own thread.
+#[expect(clippy::result_large_err, reason = "the error is the response")]
 pub(super) async fn away<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ZoneError> + Send + 'static,
 ) -> Result<T, HttpResponse> {
@@ -218,6 +219,7 @@ pub(super) async fn away<T: Send + 'static>(
 }
 
 /// Like [`away`]. A failure while the daemon stops is reported as that stop, so that the command asks the next daemon.
+#[expect(clippy::result_large_err, reason = "the error is the response")]
 pub(super) async fn on_node<T: Send + 'static>(
     shared: &LocalContext,
     work: impl FnOnce(&Arc<RunningNode>) -> Result<T, ZoneError> + Send + 'static,

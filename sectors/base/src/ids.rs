@@ -32,7 +32,7 @@ static DIGIT_VALUES: [u8; 256] = {
 
 pub fn hex(bytes: &[u8]) -> String {
     let mut out = vec![0; bytes.len() * 2];
-    for (pair, b) in out.chunks_exact_mut(2).zip(bytes) {
+    for (pair, b) in out.as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
         pair[0] = DIGITS[usize::from(b >> 4)];
         pair[1] = DIGITS[usize::from(b & 15)];
     }
@@ -48,7 +48,7 @@ pub fn unhex(text: &str) -> Option<Vec<u8>> {
 /// False unless the text is the hex of exactly that many bytes.
 fn unhex_into(text: &str, out: &mut [u8]) -> bool {
     let mut all_bits = 0;
-    for (byte, pair) in out.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
+    for (byte, pair) in out.iter_mut().zip(text.as_bytes().as_chunks::<2>().0) {
         let high = DIGIT_VALUES[usize::from(pair[0])];
         let low = DIGIT_VALUES[usize::from(pair[1])];
         all_bits |= high | low;
@@ -140,8 +140,14 @@ macro_rules! id {
     };
 }
 
-id!(/** The zone. */ ZoneId);
-id!(/** One node of the zone. */ NodeId);
+id!(
+    /** The zone. */
+    ZoneId
+);
+id!(
+    /** One node of the zone. */
+    NodeId
+);
 impl From<u64> for NodeId {
     /// An id that ends in this number: for tests, openraft's among them.
     fn from(n: u64) -> Self {
@@ -149,16 +155,46 @@ impl From<u64> for NodeId {
     }
 }
 
-id!(/** One source: a directory tree with a priority. */ SourceId);
-id!(/** One Backup Target. */ TargetId);
-id!(/** What stands for the zone on one target, so that targets cannot link zones. */ ZoneAlias);
-id!(/** One backup of the zone at one moment. */ CheckpointId);
-id!(/** One layer of a source's catalog. */ LayerId);
-id!(/** One raw sector, from the moment it is opened. */ SectorId);
-id!(/** One backup sector: an encrypted copy of a raw sector on one target. */ CopyId);
-id!(/** A token of the REST API. */ TokenId);
-id!(/** Somebody whose sources the zone backs up. */ UserId);
-id!(/** A restore that a node was asked for. */ RestoreId);
+id!(
+    /** One source: a directory tree with a priority. */
+    SourceId
+);
+id!(
+    /** One Backup Target. */
+    TargetId
+);
+id!(
+    /** What stands for the zone on one target, so that targets cannot link zones. */
+    ZoneAlias
+);
+id!(
+    /** One backup of the zone at one moment. */
+    CheckpointId
+);
+id!(
+    /** One layer of a source's catalog. */
+    LayerId
+);
+id!(
+    /** One raw sector, from the moment it is opened. */
+    SectorId
+);
+id!(
+    /** One backup sector: an encrypted copy of a raw sector on one target. */
+    CopyId
+);
+id!(
+    /** A token of the REST API. */
+    TokenId
+);
+id!(
+    /** Somebody whose sources the zone backs up. */
+    UserId
+);
+id!(
+    /** A restore that a node was asked for. */
+    RestoreId
+);
 
 /// A SHA-256 digest, written as 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

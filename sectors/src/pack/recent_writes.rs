@@ -88,7 +88,7 @@ impl DirtyPageTracker {
     /// Counts one more sync of a single file. False if they are used up.
     fn take_single_sync(&self) -> bool {
         let one_more = |count: u32| if count < SINGLE_MAX { Some(count + 1) } else { None };
-        self.single.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more).is_ok()
+        self.single.try_update(Ordering::SeqCst, Ordering::SeqCst, one_more).is_ok()
     }
 
     /// Syncs the whole file system, if that is cheap or saves much. True if it did.

@@ -39,7 +39,12 @@ fn group_by_acl(folder: &Path) -> Option<u32> {
     const OWN_GROUP: [u8; 2] = [4, 0];
     let mut acl = vec![0; 64 << 10];
     let len = rustix::fs::getxattr(folder, "system.posix_acl_access", &mut acl[..]).ok()?;
-    acl.get(4..len)?.chunks_exact(8).find(|entry| entry[..2] == OWN_GROUP).map(|entry| u32::from(entry[2] & 7))
+    acl.get(4..len)?
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .find(|entry| entry[..2] == OWN_GROUP)
+        .map(|entry| u32::from(entry[2] & 7))
 }
 
 /// The folders above `place` that stand for those above the source `name`. Both paths are relative. They differ where a

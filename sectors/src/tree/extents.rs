@@ -345,7 +345,7 @@ impl Spilled {
         let mut bytes = vec![0; READ_COUNT.min(self.count - from) * RECORD_LEN];
         let failed = |e: io::Error| io::Error::other(t!("cannot read a temporary file in the state directory: {e}"));
         fsx::read_exact_at(&self.file, &mut bytes, (from * RECORD_LEN) as u64).map_err(failed)?;
-        let extent = |record: &[u8]| {
+        let extent = |record: &[u8; RECORD_LEN]| {
             let len = u64::from_le_bytes(field(record, 0));
             let offset = u64::from_le_bytes(field(record, 8));
             match u32::from_le_bytes(field(record, 16)) {
@@ -353,7 +353,7 @@ impl Spilled {
                 sector => Extent::Data { sector, offset, len, fingerprint: field(record, 20) },
             }
         };
-        Ok(bytes.chunks_exact(RECORD_LEN).map(extent).collect())
+        Ok(bytes.as_chunks::<RECORD_LEN>().0.iter().map(extent).collect())
     }
 }
 

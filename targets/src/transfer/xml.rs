@@ -4,8 +4,8 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::Event;
 
-fn reader(body: &[u8]) -> Reader<&[u8]> {
-    let mut reader = Reader::from_reader(body);
+fn reader(body: &str) -> Reader<&[u8]> {
+    let mut reader = Reader::from_str(body);
     // Some stores do not escape the URL or the key that they quote.
     reader.config_mut().allow_dangling_amp = true;
     reader
@@ -13,19 +13,20 @@ fn reader(body: &[u8]) -> Reader<&[u8]> {
 
 /// The text of the first element of this name, in any namespace; `None` if there is none, or it is truncated.
 pub(crate) fn text_of(body: &[u8], name: &str) -> Option<String> {
-    let mut reader = reader(body);
+    let body = String::from_utf8_lossy(body);
+    let mut reader = reader(&body);
     let mut text: Option<String> = None;
     loop {
         match (reader.read_event().ok()?, &mut text) {
-            (Event::Start(tag), None) if tag.local_name().as_ref() == name.as_bytes() => text = Some(String::new()),
-            (Event::End(tag), Some(text)) if tag.local_name().as_ref() == name.as_bytes() => {
+            (Event::Start(tag), None) if tag.local_name().as_ref() == name => text = Some(String::new()),
+            (Event::End(tag), Some(text)) if tag.local_name().as_ref() == name => {
                 return Some(text.trim().to_owned());
             }
-            (Event::Text(part), Some(text)) => text.push_str(&String::from_utf8_lossy(&part)),
-            (Event::CData(part), Some(text)) => text.push_str(&String::from_utf8_lossy(&part)),
+            (Event::Text(part), Some(text)) => text.push_str(&part),
+            (Event::CData(part), Some(text)) => text.push_str(&part),
             (Event::GeneralRef(entity), Some(text)) => match entity.resolve_char_ref() {
                 Ok(Some(c)) => text.push(c),
-                _ => text.push_str(resolve_xml_entity(&String::from_utf8_lossy(&entity)).unwrap_or("\u{fffd}")),
+                _ => text.push_str(resolve_xml_entity(&entity).unwrap_or("\u{fffd}")),
             },
             (Event::Eof, _) => return None,
             _ => {}
@@ -35,11 +36,12 @@ pub(crate) fn text_of(body: &[u8], name: &str) -> Option<String> {
 
 /// Whether the body is one complete document with one of these root names.
 pub(crate) fn is_whole(body: &[u8], roots: &[&str]) -> bool {
-    let mut reader = reader(body);
+    let body = String::from_utf8_lossy(body);
+    let mut reader = reader(&body);
     let mut has_root = false;
     loop {
         match reader.read_event() {
-            Ok(Event::Start(tag)) if !has_root && roots.iter().any(|r| tag.local_name().as_ref() == r.as_bytes()) => {
+            Ok(Event::Start(tag)) if !has_root && roots.iter().any(|r| tag.local_name().as_ref() == *r) => {
                 if reader.read_to_end(tag.name()).is_err() {
                     return false;
                 }

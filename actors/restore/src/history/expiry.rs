@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 use zoneward_backup::retention::{IMPORTED, judge_by_policy};
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_model::retention::retention_policy::{PINNED_MS, RetentionPolicy};
@@ -90,8 +90,8 @@ impl RetentionOutlook {
 /// The time before which a reason of [`judge_by_policy`] cannot end. A rule for N periods needs N newer ones to push
 /// one out.
 fn safe_until(started_ms: u64, reason: &str, rules: &RetentionPolicy, (now_ms, zone): (u64, &TimeZone)) -> Option<u64> {
-    let at = Timestamp::from_millisecond(started_ms.try_into().ok()?).ok()?.to_zoned(zone.clone());
-    let ms = |at: Zoned| u64::try_from(at.timestamp().as_millisecond()).ok();
+    let at = Timestamp::from_millisecond(started_ms.try_into().ok()?).ok()?.to_zoned_datetime(zone.clone());
+    let ms = |at: ZonedDateTime| u64::try_from(at.timestamp().as_millisecond()).ok();
     let day = at.date();
     let span = Span::new();
     let (first, period, count) = match reason {
@@ -106,7 +106,8 @@ fn safe_until(started_ms: u64, reason: &str, rules: &RetentionPolicy, (now_ms, z
         "yearly" => (day.first_of_year(), span.years(1), rules.yearly),
         _ => return None,
     };
-    let start = first.at(if reason == "hourly" { at.hour() } else { 0 }, 0, 0, 0).to_zoned(zone.clone()).ok()?;
+    let start =
+        first.at(if reason == "hourly" { at.hour() } else { 0 }, 0, 0, 0).to_zoned_datetime(zone.clone()).ok()?;
     let after = |n: u32| ms(start.checked_add(period.checked_mul(n.into()).ok()?).ok()?);
     // Until its period is over, a later backup takes its place.
     if after(1)? > now_ms {

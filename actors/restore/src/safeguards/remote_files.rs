@@ -69,7 +69,7 @@ mod acl {
     }
 
     pub fn mode(acl: &[u8]) -> u32 {
-        let entries = || acl.get(4..).unwrap_or_default().chunks_exact(8);
+        let entries = || acl.get(4..).unwrap_or_default().as_chunks::<8>().0.iter();
         let rights = |tag| entries().find(|entry| entry[0] == tag).map(|entry| u32::from(entry[2] & 7));
         let group = rights(MASK).or(rights(GROUP));
         (rights(OWNER).unwrap_or(0) << 6) | (group.unwrap_or(0) << 3) | rights(OTHERS).unwrap_or(0)
@@ -77,7 +77,7 @@ mod acl {
 
     pub fn without_execute(acl: &[u8]) -> Vec<u8> {
         let mut acl = acl.to_vec();
-        for entry in acl.get_mut(4..).unwrap_or_default().chunks_exact_mut(8) {
+        for entry in acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>().0 {
             entry[2] &= 6;
         }
         acl

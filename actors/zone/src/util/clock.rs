@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use rustix::time::{ClockId, clock_gettime};
 use zoneward_model::records::policy::DAY_MIN;
 use zoneward_model::records::time::LocalClocks;
@@ -30,7 +30,7 @@ pub fn steady_ms() -> u64 {
 pub fn minute_of_day(now_ms: u64, time_zone: Option<&str>) -> u16 {
     let zone = time_zone.and_then(|z| TimeZone::get(z).ok()).unwrap_or_else(TimeZone::system);
     let at = i64::try_from(now_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    let local = Zoned::new(at, zone);
+    let local = ZonedDateTime::new(at, zone);
     let minute = i32::from(local.hour()) * 60 + i32::from(local.minute());
     u16::try_from(minute).unwrap_or(0).min(DAY_MIN - 1)
 }

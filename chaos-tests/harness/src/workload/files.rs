@@ -59,7 +59,7 @@ pub fn write(world: &World, folder: &str, file: &str, bytes: Option<&[u8]>) -> R
             // SFTP tells only whole seconds.
             let now =
                 if folder == computer::NAME { Timestamp::from_second(world.now().as_second())? } else { world.now() };
-            fs::File::open(&draft)?.set_modified(now.into())?;
+            fs::File::open(&draft)?.set_modified(now.try_into()?)?;
         }
         version = Some(version_of(&draft)?);
     } else if !fs::exists(&path)? {

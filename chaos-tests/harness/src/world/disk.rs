@@ -7,13 +7,14 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use fuser::{
-    BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    InitFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyWrite, Request, Session, SessionACL, TimeOrNow, WriteFlags,
+    Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyWrite, Request, SecurityContext, Session, SessionACL,
+    SetAttr, TimeOrNow, WriteFlags,
 };
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
@@ -180,8 +181,8 @@ impl State {
         })
     }
 
-    fn make(&mut self, folder: INodeNo, name: &OsStr, kind: FileType, mode: u32) -> Result<FileAttr, Errno> {
-        let inode = self.image.add(kind, (mode & 0o7777) as u16);
+    fn make(&mut self, folder: INodeNo, name: &OsStr, kind: FileType, mode: Mode) -> Result<FileAttr, Errno> {
+        let inode = self.image.add(kind, mode.bits());
         self.image.name(vec![(folder.0, name.into(), Some(inode))]);
         if kind == FileType::RegularFile {
             self.pass(Milestone::of_new_file(name));
@@ -263,29 +264,20 @@ impl Filesystem for Mount {
         &self,
         request: &Request,
         number: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        modified: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
         let set = self.with(|s| {
             let inode = s.inode(number.0)?;
-            inode.mode = mode.map_or(inode.mode, |mode| (mode & 0o7777) as u16);
-            inode.modified = match modified {
+            inode.mode = changes.mode.map_or(inode.mode, |mode| mode.bits());
+            inode.modified = match changes.mtime {
                 Some(TimeOrNow::SpecificTime(time)) => time,
                 Some(TimeOrNow::Now) => now(),
                 None => inode.modified,
             };
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 inode.content.resize(size as usize);
             }
             Ok(())
@@ -297,15 +289,49 @@ impl Filesystem for Mount {
     }
 
     /// The daemon's socket is the only special file.
-    fn mknod(&self, _: &Request, folder: INodeNo, name: &OsStr, mode: u32, _: u32, _: u32, reply: ReplyEntry) {
+    fn mknod(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        _: FileType,
+        mode: Mode,
+        _: Mode,
+        _: u32,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         self.entry(reply, |s| s.make(folder, name, FileType::Socket, mode));
     }
 
-    fn mkdir(&self, _: &Request, folder: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         self.entry(reply, |s| s.make(folder, name, FileType::Directory, mode));
     }
 
-    fn create(&self, _: &Request, folder: INodeNo, name: &OsStr, mode: u32, _: u32, _: i32, reply: ReplyCreate) {
+    fn create(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         match self.with(|s| s.make(folder, name, FileType::RegularFile, mode)) {
             Ok(attr) => reply.created(&TTL, &attr, Generation(0), FileHandle(0), FopenFlags::empty()),
             Err(e) => reply.error(e),
@@ -341,6 +367,7 @@ impl Filesystem for Mount {
         to: INodeNo,
         new: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         self.empty(reply, |s| {
@@ -412,9 +439,18 @@ impl Filesystem for Mount {
         }
     }
 
-    fn fallocate(&self, _: &Request, inode: INodeNo, _: FileHandle, at: u64, len: u64, mode: i32, reply: ReplyEmpty) {
+    fn fallocate(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: FileHandle,
+        at: u64,
+        len: u64,
+        mode: FallocateFlags,
+        reply: ReplyEmpty,
+    ) {
         self.empty(reply, |s| {
-            if mode != 0 {
+            if !mode.is_empty() {
                 return Err(Errno::EOPNOTSUPP);
             }
             s.need_room()?;

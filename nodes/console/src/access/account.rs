@@ -3,7 +3,7 @@
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, ReqData};
 use actix_web::{HttpRequest, get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_http::api::actions::browsers::SignInRefusal;
 use zoneward_http::api::actions::people::PersonFault;
@@ -52,7 +52,7 @@ pub async fn sign_out(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>) ->
 }
 
 /// The fields `password` and `again`, each with its own error.
-pub fn new_password_fields(v: &PageRequest, fault: Option<&PersonFault>) -> Markup {
+pub fn new_password_fields(v: &PageRequest, fault: Option<&PersonFault>) -> Html {
     let least = LENGTH.start();
     let most = LENGTH.end();
     let weak = match fault {

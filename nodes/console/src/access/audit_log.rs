@@ -2,7 +2,7 @@
 
 use actix_web::get;
 use actix_web::web::Data;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Api;
 use zoneward_http::api::queries::people::{ENTRIES, audit_log, name_of};
 use zoneward_http::console_auth::audit_log::{AuditEntry, ConsoleAct};
@@ -92,7 +92,7 @@ fn act(v: &PageRequest, act: ConsoleAct) -> String {
     }
 }
 
-fn row(v: &PageRequest, entry: &AuditEntry) -> Markup {
+fn row(v: &PageRequest, entry: &AuditEntry) -> Html {
     html! {
         tr {
             th scope="row" {

@@ -3,7 +3,7 @@
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_http::api::actions::people::PersonFault;
 use zoneward_http::api::queries::browsers::{BrowserView, BrowsersView, browsers};
@@ -54,7 +54,7 @@ pub async fn sign_out(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, id
     Ok(v.redirect(if *id == own.id { "login" } else { "browsers" }))
 }
 
-fn row(v: &PageRequest, browser: &BrowserView, is_own: bool) -> Markup {
+fn row(v: &PageRequest, browser: &BrowserView, is_own: bool) -> Html {
     let used = match (is_own, browser.locked) {
         (true, _) => say!(v, "This browser"),
         (false, true) => say!(v, "Locked, used {ago}", ago = v.ago(&browser.used)),
@@ -80,7 +80,7 @@ fn row(v: &PageRequest, browser: &BrowserView, is_own: bool) -> Markup {
     }
 }
 
-fn password_form(v: &PageRequest, is_set: bool, outcome: Outcome) -> Markup {
+fn password_form(v: &PageRequest, is_set: bool, outcome: Outcome) -> Html {
     html! {
         form.card method="post" action=(v.to("browsers")) {
             (new_password_fields(v, outcome.and_then(Result::err)))
@@ -89,7 +89,7 @@ fn password_form(v: &PageRequest, is_set: bool, outcome: Outcome) -> Markup {
     }
 }
 
-fn password(v: &PageRequest, is_set: bool, outcome: Outcome) -> Markup {
+fn password(v: &PageRequest, is_set: bool, outcome: Outcome) -> Html {
     html! {
         section {
             h2 { (say!(v, "Password")) }

@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{LOCATION, SET_COOKIE};
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse, get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_http::api::actions::browsers::{SignInRefusal, admit, sign_in};
 use zoneward_http::api::queries::browsers::{LoginInfo, entrance};
@@ -125,7 +125,7 @@ pub fn fault(v: &PageRequest, refusal: SignInRefusal, password: bool) -> String 
     }
 }
 
-fn field(v: &PageRequest, entrance: &LoginInfo, form: &LoginForm) -> Markup {
+fn field(v: &PageRequest, entrance: &LoginInfo, form: &LoginForm) -> Html {
     let hidden = entrance.password && form.code.is_empty();
     let asks_name = entrance.people && form.code.is_empty();
     html! {

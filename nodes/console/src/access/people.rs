@@ -3,7 +3,7 @@
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ReqData, ServiceConfig};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_http::api::actions::people::{self as actions, PersonFault, no_person};
 use zoneward_http::api::queries::people::{FolderView, PeopleView, PersonView, people};
@@ -103,7 +103,7 @@ fn role(v: &PageRequest, role: PersonRole) -> (String, String) {
     }
 }
 
-fn row(v: &PageRequest, folders: &[FolderView], person: &PersonView) -> Markup {
+fn row(v: &PageRequest, folders: &[FolderView], person: &PersonView) -> Html {
     let theirs = folders.iter().filter(|folder| person.profile.sources.contains(&folder.id));
     html! {
         tr {
@@ -142,7 +142,7 @@ fn list_page(v: &PageRequest, all: &PeopleView, is_person: bool) -> Page {
     Page::new(MenuEntry::Setup, say!(v, "People"), body)
 }
 
-fn folders(v: &PageRequest, all: &[FolderView], profile: &Profile, fault: Option<&PersonFault>) -> Markup {
+fn folders(v: &PageRequest, all: &[FolderView], profile: &Profile, fault: Option<&PersonFault>) -> Html {
     html! {
         fieldset.stack {
             legend { (say!(v, "A member's folders")) }

@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::phones::{self, PhonePass};
 use zoneward_http::api::queries::people::{PersonView, people};
@@ -63,7 +63,7 @@ fn page(v: &PageRequest, people: &[PersonView], is_open: bool) -> Page {
     Page::new(MenuEntry::Setup, title, body)
 }
 
-fn qr(v: &PageRequest, text: &str) -> Markup {
+fn qr(v: &PageRequest, text: &str) -> Html {
     html! {
         @if let Some((side, squares)) = zoneward_http::qr::path(text) {
             svg.qr viewBox=(format!("0 0 {side} {side}")) role="img" aria-label=(say!(v, "QR code")) { path d=(squares) {} }

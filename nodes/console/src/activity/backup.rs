@@ -1,6 +1,6 @@
 //! One backup: did it take everything?
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::activity::{BackupDetails, RunningSource, RunningView};
 use zoneward_http::api::queries::run_log::RunLogEvent;
 use zoneward_http::api::views::{RefusedView, TaskView};
@@ -55,7 +55,7 @@ pub fn page(v: &PageRequest, b: &BackupDetails) -> Page {
     Page::new(MenuEntry::Activity, say!(v, "Checkpoint {seq}"), body).busy(b.running.is_some())
 }
 
-fn progress(v: &PageRequest, r: &RunningView) -> Markup {
+fn progress(v: &PageRequest, r: &RunningView) -> Html {
     html! {
         (work::backup(v, r, work::ReasonDetail::Whole, stop_button(v, &r.id)))
         table { tbody {
@@ -76,7 +76,7 @@ fn progress(v: &PageRequest, r: &RunningView) -> Markup {
     }
 }
 
-fn figures(v: &PageRequest, s: &RunningSource) -> Markup {
+fn figures(v: &PageRequest, s: &RunningSource) -> Html {
     html! {
         @if let Some(total) = s.total_bytes { span.hush.number {
             (say!(v, "{done} of {total}", done = bytes(s.done_bytes), total = bytes(total)))
@@ -91,11 +91,11 @@ fn removed_source(v: &PageRequest) -> String {
     say!(v, "A removed source")
 }
 
-fn source_name(v: &PageRequest, known: Option<&String>) -> Markup {
+fn source_name(v: &PageRequest, known: Option<&String>) -> Html {
     html! { @match known { Some(path) => (name(path)), None => (removed_source(v)) } }
 }
 
-fn left_out(v: &PageRequest, b: &BackupDetails) -> Markup {
+fn left_out(v: &PageRequest, b: &BackupDetails) -> Html {
     let c = &b.checkpoint;
     let source = |r: &RefusedView, tone, effect: String| {
         let named = source_name(v, b.names.get(&r.source));
@@ -134,7 +134,7 @@ fn left_out(v: &PageRequest, b: &BackupDetails) -> Markup {
     }
 }
 
-fn stored(v: &PageRequest, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
+fn stored(v: &PageRequest, b: &BackupDetails, tasks: &[&TaskView]) -> Html {
     let checkpoint = &b.checkpoint.id;
     html! {
         h2 { (say!(v, "Contents")) }
@@ -168,7 +168,7 @@ fn stored(v: &PageRequest, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
     }
 }
 
-fn log(v: &PageRequest, lines: &[(u64, RunLogEvent)]) -> Markup {
+fn log(v: &PageRequest, lines: &[(u64, RunLogEvent)]) -> Html {
     let device_name = |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former node"));
     let text = |happening: &RunLogEvent| match happening {
         RunLogEvent::Begun { device } => named(say!(v, "@ started the backup."), &[&device_name(device)]),

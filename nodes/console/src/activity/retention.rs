@@ -2,7 +2,7 @@
 
 use actix_web::post;
 use actix_web::web::{Data, Path};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use zoneward_http::api::actions::retention::{KeepingChange, decide};
 use zoneward_http::api::queries::activity::KeepingView;
 use zoneward_http::api::{Api, Problem};
@@ -39,11 +39,11 @@ fn bad_label(v: &PageRequest, backup: &str) -> Page {
     Page::new(MenuEntry::Activity, title, body)
 }
 
-pub fn section(v: &PageRequest, id: &str, k: &KeepingView) -> Markup {
+pub fn section(v: &PageRequest, id: &str, k: &KeepingView) -> Html {
     let page = format!("activity/{id}");
     let grace = v.span(k.grace_s.into());
     let button =
-        |what, label: &dyn Render, tag| parts::post(v, &page, label.render(), true, &[("do", what), ("label", tag)]);
+        |what, label: &dyn ToHtml, tag| parts::post(v, &page, label.to_html(), true, &[("do", what), ("label", tag)]);
     html! {
         section #keeping {
             h2 { (say!(v, "Keep or delete this checkpoint")) }

@@ -1,6 +1,6 @@
 //! The corrupted files before and after, and the buttons that restore them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_backup::ransomware::FileHarm;
 use zoneward_http::api::queries::alarms::ransomware::{AlarmedSource, RuinView, RuinedFileView};
 use zoneward_model::retention::alarms::AlarmCause;
@@ -13,7 +13,7 @@ use crate::widgets::addresses::{self, of_version};
 use crate::widgets::form::Field;
 use crate::widgets::parts::{self, ByteProgress, Icon, icon, moment_warnings, name, named};
 
-pub fn offer(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
+pub fn offer(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Html {
     if found.reading.is_some() {
         let label = html! { (say!(v, "Checking each changed file. This page updates automatically.")) };
         let progress = ByteProgress { done: 0, total: None, bytes_per_second: 0, seconds_left: None };
@@ -52,7 +52,7 @@ pub fn offer(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
 }
 
 /// A ZIP file, or a new folder on this node.
-fn copies(v: &PageRequest, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
+fn copies(v: &PageRequest, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Html {
     let hint = say!(v, "The folder is created on the node that runs this console, and must not already exist.");
     html! {
         div.row {
@@ -74,7 +74,7 @@ fn inside<'a>(s: &AlarmedSource, path: &'a str) -> &'a str {
     path.strip_prefix(&s.name).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path)
 }
 
-pub fn lists(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
+pub fn lists(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Html {
     html! {
         @if !found.items.is_empty() {
             h2 { (say!(v, "Encrypted or damaged files")) }
@@ -100,7 +100,7 @@ pub fn lists(v: &PageRequest, s: &AlarmedSource, found: &RuinView) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, s: &AlarmedSource, file: &RuinedFileView) -> Markup {
+fn row(v: &PageRequest, s: &AlarmedSource, file: &RuinedFileView) -> Html {
     let is_picture = PictureFormat::of_name(&file.path).is_some();
     let harm = match (file.harm, &file.remains) {
         (FileHarm::OtherName, None) => say!(v, "Missing, or renamed to an unknown name"),

@@ -1,6 +1,6 @@
 //! The result of an undo, on the page of its job.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::jobs::{JobState, JobView, UndoneView};
 
 use super::address;
@@ -8,7 +8,7 @@ use crate::PageRequest;
 use crate::widgets::parts::{self, StatusColor, named};
 
 /// The first line of an undo that has run to its end, and the sentence under it.
-pub fn verdict(v: &PageRequest, job: &JobView, to: Option<&str>) -> (StatusColor, Markup, String) {
+pub fn verdict(v: &PageRequest, job: &JobView, to: Option<&str>) -> (StatusColor, Html, String) {
     let undone = job.undone.clone().unwrap_or_default();
     let files = v.many(undone.restored, "good file was", "good files were");
     let ended = if undone.alarm_ended { say!(v, " The alarm was cleared.") } else { String::new() };
@@ -39,7 +39,7 @@ pub fn verdict(v: &PageRequest, job: &JobView, to: Option<&str>) -> (StatusColor
 }
 
 /// Where the corrupted files are, and how many stay.
-pub fn notes(v: &PageRequest, undone: &UndoneView) -> Markup {
+pub fn notes(v: &PageRequest, undone: &UndoneView) -> Html {
     html! {
         @for folder in &undone.kept_in { p { (named(say!(v, "The damaged files are kept in @"), &[folder])) } }
         @if undone.unjudged > 0 {
@@ -49,7 +49,7 @@ pub fn notes(v: &PageRequest, undone: &UndoneView) -> Markup {
 }
 
 /// The remaining warnings and steps.
-pub fn next(v: &PageRequest, job: &JobView, to: Option<&str>) -> Markup {
+pub fn next(v: &PageRequest, job: &JobView, to: Option<&str>) -> Html {
     let undone = job.undone.clone().unwrap_or_default();
     html! {
         (notes(v, &undone))

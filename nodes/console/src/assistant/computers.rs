@@ -1,6 +1,6 @@
 //! Adding a computer: the invitation on one that belongs to the zone, and joining on the new one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
 
@@ -44,7 +44,7 @@ pub fn invite(v: &PageRequest, c: &Computer, replaces: &str, retry: &FormRetry) 
     retry.finish(page(title, body))
 }
 
-fn words(words: &str) -> Markup {
+fn words(words: &str) -> Html {
     html! { p.words { (name(words)) } }
 }
 

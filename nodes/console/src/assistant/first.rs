@@ -1,6 +1,6 @@
 //! The first computer: its disk, the passphrase, and the folders.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::console_auth::password::LENGTH;
 use zoneward_ops::targets::disks::AttachedDisk;
@@ -26,7 +26,7 @@ pub fn disk(v: &PageRequest, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     live(title, body)
 }
 
-fn new_passphrase(v: &PageRequest, label: String, retry: &FormRetry) -> Markup {
+fn new_passphrase(v: &PageRequest, label: String, retry: &FormRetry) -> Html {
     let least = LENGTH.start();
     let weak = say!(v, "This passphrase is too short or too easy to guess.");
     html! {

@@ -1,6 +1,6 @@
 //! The list of what is not yet restored, with a button for each row.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 pub use zoneward_http::api::actions::jobs::UndoneView;
 use zoneward_http::api::queries::alarms::AlarmView;
@@ -33,7 +33,7 @@ pub struct CorruptedFolder {
     pub alarm: Option<AlarmView>,
 }
 
-fn ruined(v: &PageRequest, c: &Computer, folder: &CorruptedFolder) -> Markup {
+fn ruined(v: &PageRequest, c: &Computer, folder: &CorruptedFolder) -> Html {
     let source = [("source", folder.source.as_str())];
     html! {
         section.card.stack {
@@ -50,7 +50,7 @@ fn ruined(v: &PageRequest, c: &Computer, folder: &CorruptedFolder) -> Markup {
     }
 }
 
-fn undone(v: &PageRequest, list: &PendingItems) -> Markup {
+fn undone(v: &PageRequest, list: &PendingItems) -> Html {
     html! { @if let Some(undone) = &list.undone { div.card {
         p { strong { (say!(v, "{files} restored.", files = v.many(undone.restored, "good file was", "good files were"))) } }
         (alarm::undone::notes(v, undone))
@@ -58,11 +58,11 @@ fn undone(v: &PageRequest, list: &PendingItems) -> Markup {
 }
 
 /// A step that cannot be undone shows its cost before its button.
-fn last_word(offer: String, cost: String, action: Markup) -> Markup {
+fn last_word(offer: String, cost: String, action: Html) -> Html {
     html! { details { summary { (offer) } p { (cost) } (action) } }
 }
 
-fn give_up(v: &PageRequest, row: &str) -> Markup {
+fn give_up(v: &PageRequest, row: &str) -> Html {
     last_word(
         say!(v, "Do not restore"),
         say!(v, "It will no longer appear in this list. Its checkpoints are kept."),
@@ -70,7 +70,7 @@ fn give_up(v: &PageRequest, row: &str) -> Markup {
     )
 }
 
-fn wishes(v: &PageRequest, all: &[ConsentRequest]) -> Markup {
+fn wishes(v: &PageRequest, all: &[ConsentRequest]) -> Html {
     html! {
         section.card.stack {
             h2 { (say!(v, "If you agree, this computer will")) }
@@ -87,7 +87,7 @@ fn wishes(v: &PageRequest, all: &[ConsentRequest]) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, me: &str, t: &HealthIssue) -> Markup {
+fn row(v: &PageRequest, me: &str, t: &HealthIssue) -> Html {
     let HealthIssueKind::NotBack { part, name } = &t.kind else { return html! {} };
     let way = match (part, t.device.as_deref().filter(|device| *device != me)) {
         (_, Some(device)) => parts::by_assistant(v, device, &say!(v, "See what is missing")),

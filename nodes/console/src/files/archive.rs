@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use actix_web::get;
 use actix_web::web::{Data, ReqData};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::download::{self, ArchiveRequest, PART_SIZE, PartView, PartsView};
 use zoneward_http::api::{Api, Problem};
 use zoneward_ops::text::units::bytes;
@@ -88,7 +88,7 @@ pub fn page(v: &PageRequest, view: &PartsView, after: u64) -> Page {
     Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Files, folder, body) }
 }
 
-fn list(v: &PageRequest, view: &PartsView, after: u64) -> Markup {
+fn list(v: &PageRequest, view: &PartsView, after: u64) -> Html {
     let later = view.parts.iter().filter(|part| part.number > after);
     // The links around the table name the folder up to eight times.
     let rows = fitting(later.map(|part| row(v, view, part)), 4000 + 8 * encoded(&view.of).len());
@@ -125,7 +125,7 @@ fn list(v: &PageRequest, view: &PartsView, after: u64) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, view: &PartsView, part: &PartView) -> Markup {
+fn row(v: &PageRequest, view: &PartsView, part: &PartView) -> Html {
     let number = part.number;
     html! {
         tr {

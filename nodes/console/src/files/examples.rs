@@ -265,7 +265,10 @@ fn a_row_and_a_heading_say_why_something_is_not_there() {
     let shut = hit(FileView { owner_only: true, ..file("a", Some(1), 1.0, 1) });
     assert!(deleted.contains("Download") && !shut.contains("Download") && !shut.contains("checkbox"), "{shut}");
     assert!(
-        folder(&v, &FilesView { too_early: true, ..newest(documents()) }).body.0.contains("No checkpoint is that old")
+        folder(&v, &FilesView { too_early: true, ..newest(documents()) })
+            .body
+            .into_string()
+            .contains("No checkpoint is that old")
     );
 }
 

@@ -1,6 +1,6 @@
 //! Photos as a grid of thumbnails, and the viewer in which one swipes through them. `assets/photos.js` drives that.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::files::{FileView, FilesView};
 use zoneward_pictures::{PictureFormat, PictureSize};
 
@@ -29,7 +29,7 @@ pub fn is_wanted(a: &FilesQuery, f: &FilesView) -> bool {
     !a.is_in_image() && a.is_grid.unwrap_or(is_album)
 }
 
-pub fn other_view(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
+pub fn other_view(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     let is_grid = is_wanted(a, f);
     let other = FilesQuery { is_grid: Some(!is_grid), ..a.clone() };
     html! {
@@ -42,7 +42,7 @@ pub fn other_view(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
 }
 
 /// The reason for tiles without a picture.
-pub fn lacking(v: &PageRequest, f: &FilesView) -> Markup {
+pub fn lacking(v: &PageRequest, f: &FilesView) -> Html {
     let packages = Vec::from_iter(f.lacking.iter().map(|converter| converter.package)).join(", ");
     let text = match f.lacking.len() {
         0 => return html! {},
@@ -53,12 +53,12 @@ pub fn lacking(v: &PageRequest, f: &FilesView) -> Markup {
 }
 
 /// Its name is shown beside it, so it has no alt text.
-pub fn thumbnail(v: &PageRequest, file: &FileView, on: &str) -> Option<Markup> {
+pub fn thumbnail(v: &PageRequest, file: &FileView, on: &str) -> Option<Html> {
     format(file).map(|_| html! { img loading="lazy" alt="" src=(v.to(of_version("thumbnail", &file.path, on))); })
 }
 
 /// `is_one_loss`: the page has only deleted files, and one state holds them all.
-pub fn tile(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64, is_one_loss: bool) -> Markup {
+pub fn tile(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64, is_one_loss: bool) -> Html {
     let inside = file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path);
     let on = rows::version(a, file, seq);
     let format = format(file);
@@ -93,7 +93,7 @@ pub fn tile(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq
 }
 
 /// Without the script, a tile leads to its preview.
-pub fn viewer(v: &PageRequest) -> Markup {
+pub fn viewer(v: &PageRequest) -> Html {
     html! {
         dialog #viewer aria-label=(say!(v, "Photo")) {
             form.row method="dialog" { p.name translate="no" aria-live="polite" {} button.quiet.small { (say!(v, "Close")) } }

@@ -1,6 +1,6 @@
 //! The table of a folder or a search. It ends where the page would grow too large.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::files::{FileView, FilesView};
 use zoneward_ops::errors::typed;
 use zoneward_ops::text::units::bytes;
@@ -17,15 +17,19 @@ use crate::widgets::parts::{Icon, command, icon, name, on_devices};
 const CONTENT_MAX: usize = 52_000;
 
 /// As many rows as fit beside `taken` bytes, and at least one.
-pub fn fitting(rows: impl Iterator<Item = Markup>, mut taken: usize) -> Vec<Markup> {
-    let fits = |(i, row): &(usize, Markup)| {
-        taken += row.0.len();
+pub fn fitting(rows: impl Iterator<Item = Html>, mut taken: usize) -> Vec<Html> {
+    let fits = |(i, row): &(usize, Html)| {
+        taken += html_len(row);
         *i == 0 || taken <= CONTENT_MAX
     };
     rows.enumerate().take_while(fits).map(|(_, row)| row).collect()
 }
 
-pub fn list(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) -> Markup {
+pub fn html_len(html: &Html) -> usize {
+    html.clone().into_string().len()
+}
+
+pub fn list(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) -> Html {
     let is_grid = grid::is_wanted(a, f);
     let is_shared = |on: &String| f.items.iter().all(|file| version(a, file, seq) == *on);
     let is_whole_loss = is_grid && a.only_deleted && !a.is_further;
@@ -92,7 +96,7 @@ pub fn list(v: &PageRequest, a: &FilesQuery, f: &FilesView, seq: u64, taken: usi
     }
 }
 
-fn nothing(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Markup {
+fn nothing(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     html! {
         @if a.q.contains(['*', '/']) {
             p.card { (say!(v, "A pattern must match the entire name. Try adding * at each end.")) }
@@ -129,7 +133,7 @@ pub fn version(a: &FilesQuery, file: &FileView, seq: u64) -> String {
     a.holding(file).shown(file.last_seen.as_ref().map_or(seq, |seen| seen.seq))
 }
 
-fn row(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> Markup {
+fn row(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> Html {
     let inside = file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path);
     let (above, last) = parted(&file.path);
     let then = a.holding(file);
@@ -166,10 +170,10 @@ fn row(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64
 }
 
 /// A path that wraps at its slashes.
-fn breakable(path: &str) -> Markup {
+fn breakable(path: &str) -> Html {
     html! { @for part in path.split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
 }
 
-fn download(v: &PageRequest, path: &str, on: &str) -> Markup {
+fn download(v: &PageRequest, path: &str, on: &str) -> Html {
     html! { a href=(v.to(versions::download_address(path, on))) { (say!(v, "Download")) } }
 }

@@ -2,13 +2,13 @@
 
 use actix_web::get;
 use actix_web::web::{Data, ReqData};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::files::versions::{self as queries, VersionView, VersionsView};
 use zoneward_http::api::{Api, PAGE};
 use zoneward_ops::errors::typed;
 use zoneward_ops::text::units::bytes;
 
-use super::rows::fitting;
+use super::rows::{fitting, html_len};
 use super::{being_read, owner_only, parted, restore_command};
 use crate::access::signed_in::SignedIn;
 use crate::restores::new::{put_back_button, put_back_effect, put_back_form};
@@ -54,14 +54,14 @@ pub fn page(v: &PageRequest, f: &VersionsView) -> Page {
         (back(v, &format!("files?at={}", encoded(above)), name(above))) (heading(first, second))
         (put_back_form(v, &format!("path={}", encoded(&f.path))))
     };
-    let list = f.reading.map_or_else(|| list(v, f, top.0.len()), |reading| being_read(v, reading));
+    let list = f.reading.map_or_else(|| list(v, f, html_len(&top)), |reading| being_read(v, reading));
     // Listing recovery points queries the targets, so such a page is live only until it has its answer.
     let is_live = f.reading.is_some() || f.moments_kept_s.is_none();
     let body = html! { (top) section #list data-live[is_live] { (list) } };
     Page::new(MenuEntry::Files, last, body).busy(f.reading.is_some())
 }
 
-fn list(v: &PageRequest, f: &VersionsView, taken: usize) -> Markup {
+fn list(v: &PageRequest, f: &VersionsView, taken: usize) -> Html {
     let rows = fitting(f.items.iter().map(|version| row(v, f, version)), taken + 2 * encoded(&f.path).len());
     let last_shown = if rows.len() < f.items.len() { f.items.get(rows.len().wrapping_sub(1)) } else { None };
     let next = last_shown.map(|version| version.cursor.clone()).or_else(|| f.next.clone());
@@ -91,7 +91,7 @@ fn list(v: &PageRequest, f: &VersionsView, taken: usize) -> Markup {
     }
 }
 
-fn row(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Markup {
+fn row(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Html {
     let from = v.when(&version.first.started);
     let to = v.when(&version.last.started);
     let span = if let Some(moment) = &version.moment {
@@ -131,7 +131,7 @@ fn row(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Markup {
 }
 
 /// The link to the versions that share a row.
-fn earlier(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Markup {
+fn earlier(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Html {
     let Some(moment) = &version.moment else { return html! {} };
     let Some(cursor) = &moment.earlier_cursor else { return html! {} };
     let count = v.many(moment.earlier as u64, "earlier version", "earlier versions");
@@ -158,7 +158,7 @@ fn on(version: &VersionView) -> String {
     version.moment.as_ref().map_or_else(|| version.last.seq.to_string(), |moment| moment.at.clone())
 }
 
-fn actions(v: &PageRequest, f: &VersionsView, version: &VersionView, is_file: bool) -> Markup {
+fn actions(v: &PageRequest, f: &VersionsView, version: &VersionView, is_file: bool) -> Html {
     let on = on(version);
     let path = &f.path;
     let buttons = html! {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_ops::i18n::capital;
 use zoneward_ops::moments::changes::ChangeView;
@@ -30,7 +30,7 @@ fn weight(change: &ChangeView) -> (u64, u64) {
 
 impl TimelineDrawing<'_> {
     /// The heights follow the square root, so a single save shows beside thousands.
-    pub(super) fn bars(&self, x: &dyn Fn(u64) -> u64) -> Markup {
+    pub(super) fn bars(&self, x: &dyn Fn(u64) -> u64) -> Html {
         let most = self.view.changes.iter().map(size).max().unwrap_or(0).max(1);
         html! { @for change in &self.view.changes {
             @let height = (size(change).saturating_mul(BAR_HEIGHT.pow(2)) / most).isqrt().max(3);
@@ -45,7 +45,7 @@ impl TimelineDrawing<'_> {
         inside.max_by_key(|change| weight(change))?.before.as_ref().map(PointInTime::ms)
     }
 
-    pub(super) fn changes(&self) -> Markup {
+    pub(super) fn changes(&self) -> Html {
         let v = self.v;
         let mut rows = Vec::from_iter(&self.view.changes);
         rows.sort_by_key(|change| Reverse((weight(change), change.first.ms())));
@@ -63,7 +63,7 @@ impl TimelineDrawing<'_> {
         }
     }
 
-    fn row(&self, change: &ChangeView) -> Markup {
+    fn row(&self, change: &ChangeView) -> Html {
         let v = self.v;
         let counts = [
             (change.deleted > 0).then(|| v.many(change.deleted, "deletion", "deletions")),

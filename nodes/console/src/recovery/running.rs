@@ -1,6 +1,6 @@
 //! Recovery while `zoneward recover` works: which files can be used already?
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_ops::text::units::bytes;
 use zoneward_ops::zone::recover::progress::{RecoveringSource, RecoveryStatus};
 use zoneward_restore::GroupStage;
@@ -49,7 +49,7 @@ pub fn page(v: &PageRequest, r: &RecoveryStatus) -> Page {
     Page { alone: r.ended.is_none(), ..Page::new(None, say!(v, "Recovery"), body).busy(r.ended.is_none()) }
 }
 
-pub fn card(v: &PageRequest, r: &RecoveryStatus) -> Markup {
+pub fn card(v: &PageRequest, r: &RecoveryStatus) -> Html {
     let begun: Vec<_> = r.sources.iter().filter(|s| s.stage == Some(GroupStage::Begun)).map(|s| &s.name).collect();
     let label = html! {
         @if begun.is_empty() { (say!(v, "Reading the list of files")) }
@@ -59,7 +59,7 @@ pub fn card(v: &PageRequest, r: &RecoveryStatus) -> Markup {
     running(v, "recovering", label, &ByteProgress { done, total, bytes_per_second, seconds_left }, html! {})
 }
 
-pub fn sources(v: &PageRequest, r: &RecoveryStatus) -> Markup {
+pub fn sources(v: &PageRequest, r: &RecoveryStatus) -> Html {
     let first_open = r.sources.iter().position(|s| !matches!(s.stage, Some(GroupStage::Ended { .. }))).unwrap_or(0);
     let skipped = first_open.saturating_sub(ROWS_MAX / 2).min(r.sources.len().saturating_sub(ROWS_MAX));
     let others = r.sources.len().saturating_sub(ROWS_MAX);
@@ -88,7 +88,7 @@ pub fn sources(v: &PageRequest, r: &RecoveryStatus) -> Markup {
     }
 }
 
-fn standing(v: &PageRequest, source: &RecoveringSource, is_over: bool) -> Markup {
+fn standing(v: &PageRequest, source: &RecoveringSource, is_over: bool) -> Html {
     match source.stage {
         Some(GroupStage::Ended { failed: 0 }) if source.is_corrupted => {
             state(StatusColor::Warn, say!(v, "Partly damaged"))

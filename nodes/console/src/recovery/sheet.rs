@@ -2,7 +2,7 @@
 
 use actix_web::get;
 use actix_web::web::Data;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Api;
 use zoneward_http::api::queries::recovery::{self as queries, RecoveryView};
 
@@ -15,7 +15,7 @@ pub async fn show(api: Data<Api>, v: PageRequest) -> PageResult {
 }
 
 /// The first command of a recovery, for each target.
-pub fn starts(v: &PageRequest, r: &RecoveryView) -> Markup {
+pub fn starts(v: &PageRequest, r: &RecoveryView) -> Html {
     html! {
         @for (n, target) in r.targets.iter().enumerate() {
             div.start {

@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::RestoreOrder;
 use zoneward_http::api::queries::files::preview::{PreviewView, into_new_folder, preview};
@@ -86,7 +86,7 @@ pub async fn put_back(api: Data<Api>, v: PageRequest, own: ReqData<SignedIn>, fi
 
 /// The form of a page's buttons that restore files in place. `query` names the files. It is outside the live parts, so
 /// that its id stays.
-pub fn put_back_form(v: &PageRequest, query: &str) -> Markup {
+pub fn put_back_form(v: &PageRequest, query: &str) -> Html {
     html! {
         form #put-back hidden method="post" action=(v.to(format!("restores/back?{query}"))) {
             input type="hidden" name="id" value=(RestoreId::random());
@@ -94,11 +94,11 @@ pub fn put_back_form(v: &PageRequest, query: &str) -> Markup {
     }
 }
 
-pub fn put_back_button(v: &PageRequest, on: impl ToString, is_small: bool) -> Markup {
+pub fn put_back_button(v: &PageRequest, on: impl ToString, is_small: bool) -> Html {
     html! { button.small[is_small] form="put-back" name="on" value=(on.to_string()) { (say!(v, "Restore in place")) } }
 }
 
-pub fn put_back_effect(v: &PageRequest, device: &str) -> Markup {
+pub fn put_back_effect(v: &PageRequest, device: &str) -> Html {
     html! {
         (say!(v, "“Restore in place” restores it to its original location on ")) (name(device))
         (say!(v, ". If a newer file is there, that file is kept too."))
@@ -165,7 +165,7 @@ pub fn page(v: &PageRequest, p: &PreviewView, problem: Option<&Problem>) -> Page
     Page::new(MenuEntry::Files, say!(v, "Restore files"), body).busy(p.reading.is_some())
 }
 
-fn warnings(v: &PageRequest, p: &PreviewView) -> Markup {
+fn warnings(v: &PageRequest, p: &PreviewView) -> Html {
     html! {
         (crate::alarm::notices(v, &p.alarms))
         @for (source, files) in &p.parts { (crate::widgets::work::only_part(v, source, *files)) }

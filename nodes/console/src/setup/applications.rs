@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::{Api, Problem, actions, queries};
 use zoneward_ops::Caller;
 use zoneward_ops::errors::typed;
@@ -16,7 +16,7 @@ use crate::{MenuEntry, Page, PageRequest, PageResult};
 /// Ticks of one form. Each is tried before the page answers.
 const TICKS_MAX: usize = 64;
 
-pub fn choices(v: &PageRequest) -> Markup {
+pub fn choices(v: &PageRequest) -> Html {
     let label = say!(v, "Find applications");
     let note = say!(v, "Databases, Docker Compose, virtual machines");
     html! { ul.choices { (choice(&v.to("sources/applications"), label, note)) } }

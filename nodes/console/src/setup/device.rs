@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::nodes::{Drain, NodePatch};
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::queries::setup::Setup;
@@ -59,7 +59,7 @@ pub async fn put_back(api: Data<Api>, v: PageRequest, fields: Fields) -> PageRes
     Ok(v.redirect(format!("devices/{}#put-back", api.node.id())))
 }
 
-fn others_put_back(v: &PageRequest, may: bool) -> Markup {
+fn others_put_back(v: &PageRequest, may: bool) -> Html {
     let label = if may { say!(v, "Stop allowing") } else { say!(v, "Allow") };
     html! {
         h2 { (say!(v, "In-place restores from other nodes")) }
@@ -170,7 +170,7 @@ pub fn page(v: &PageRequest, setup: &Setup, n: &NodeView, retry: &FormRetry) -> 
 }
 
 /// The effects of a node being offline.
-fn risks(v: &PageRequest, setup: &Setup, n: &NodeView) -> Markup {
+fn risks(v: &PageRequest, setup: &Setup, n: &NodeView) -> Html {
     let is_reachable = |id: &String| setup.nodes.iter().any(|other| other.id == *id && other.up);
     let waiting: Vec<_> =
         sources(setup, n).filter(|s| !s.nodes.is_empty() && !s.nodes.iter().any(is_reachable)).collect();
@@ -199,7 +199,7 @@ fn risks(v: &PageRequest, setup: &Setup, n: &NodeView) -> Markup {
     )
 }
 
-fn facts(v: &PageRequest, n: &NodeView) -> Markup {
+fn facts(v: &PageRequest, n: &NodeView) -> Html {
     html! {
         dl.facts {
             dt { (say!(v, "Free space")) }
@@ -216,7 +216,7 @@ fn facts(v: &PageRequest, n: &NodeView) -> Markup {
     }
 }
 
-fn rest(v: &PageRequest, here: &str, n: &NodeView) -> Markup {
+fn rest(v: &PageRequest, here: &str, n: &NodeView) -> Html {
     let set =
         |standing: &str, label: String| parts::post(v, here, label, true, &[("seen", &n.seen), ("standing", standing)]);
     html! {
@@ -233,7 +233,7 @@ fn rest(v: &PageRequest, here: &str, n: &NodeView) -> Markup {
     }
 }
 
-fn leaving(v: &PageRequest, setup: &Setup, n: &NodeView) -> Markup {
+fn leaving(v: &PageRequest, setup: &Setup, n: &NodeView) -> Html {
     let own = typed(&n.name);
     html! {
         div.card {

@@ -2,7 +2,7 @@
 
 use actix_web::get;
 use actix_web::web::{Data, Path};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::databases::{DatabasesView, backups, databases};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::views::SourceView;
@@ -119,7 +119,7 @@ fn form(
     (on, database): (&str, &str),
     servers: &[(String, String)],
     view: &DatabasesView,
-) -> Markup {
+) -> Html {
     let is_redis = s.workload() == Some(Workload::Database(DatabaseFamily::Redis));
     let is_listed = (1..=DATABASES_MAX).contains(&view.databases.len()) && !s.continuous;
     let tables = view.databases.get(database).filter(|tables| is_listed && tables.len() <= TABLES_MAX);

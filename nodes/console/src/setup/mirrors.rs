@@ -2,7 +2,7 @@
 
 use actix_web::get;
 use actix_web::web::{Data, Path};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, queries};
@@ -39,7 +39,7 @@ fn how(v: &PageRequest, moved: &MoveView) -> String {
     }
 }
 
-fn folders(v: &PageRequest, s: &SourceView) -> Markup {
+fn folders(v: &PageRequest, s: &SourceView) -> Html {
     html! {
         @if !s.mirrors.is_empty() {
             div.card { dl.facts {
@@ -74,7 +74,7 @@ fn follows(folder: &&MirrorView) -> bool {
 }
 
 /// The mirrors on the page of their source.
-pub(super) fn summary(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
+pub(super) fn summary(v: &PageRequest, setup: &Setup, s: &SourceView) -> Html {
     let to = v.to(addresses::mirrors(&s.id));
     html! {
         @if !s.mirrors.is_empty() {
@@ -100,7 +100,7 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView) -> Page {
         "A mirror is a folder on another node that is updated after each backup, and can take over from the \
              source."
     );
-    let form = |action: &str, content: Markup| {
+    let form = |action: &str, content: Html| {
         html! {
             form.card method="post" action=(v.to(addresses::new_job(&s.id))) { input type="hidden" name="action" value=(action); (content) }
         }
@@ -148,7 +148,7 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView) -> Page {
 }
 
 /// The other sources that could make the same move. The folders of one program must move together.
-fn companions(v: &PageRequest, setup: &Setup, s: &SourceView, to: &str) -> Markup {
+fn companions(v: &PageRequest, setup: &Setup, s: &SourceView, to: &str) -> Html {
     let can_move = |other: &&SourceView| {
         other.id != s.id && other.nodes == s.nodes && folder_on(other, to).filter(follows).is_some()
     };

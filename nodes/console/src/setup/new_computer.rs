@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::{Api, actions};
 use zoneward_sectors::ids::SourceId;
 use zoneward_targets::Credentials;
@@ -12,7 +12,7 @@ use crate::widgets::parts::{back, choice, command, heading};
 use crate::widgets::retry::{FormRetry, untrimmed};
 use crate::{MenuEntry, Page, PageRequest, PageResult};
 
-pub fn choices(v: &PageRequest) -> Markup {
+pub fn choices(v: &PageRequest) -> Html {
     html! { ul.choices {
         (choice(&v.to("sources/computer?kind=smb"), say!(v, "Windows PC"), say!(v, "Through a shared folder")))
         (choice(&v.to("sources/computer?kind=sftp"), say!(v, "Mac"), say!(v, "Through Remote Login")))
@@ -47,7 +47,7 @@ pub async fn add(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     }
 }
 
-fn steps(v: &PageRequest, is_mac: bool) -> Markup {
+fn steps(v: &PageRequest, is_mac: bool) -> Html {
     html! { div.card { ol.steps {
         @if is_mac {
             li { (say!(v, "On the Mac, open System Settings > General > Sharing. Turn on Remote Login, and allow \

@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions;
 use zoneward_http::api::actions::sources::NewSource;
 use zoneward_http::api::queries::estimate::{Counting, Estimate};
@@ -131,7 +131,7 @@ pub fn choose(v: &PageRequest, setup: &Setup, folders: &Folders, retry: &FormRet
     retry.finish(Page::new(MenuEntry::Setup, title, body))
 }
 
-fn suggestions(v: &PageRequest, folders: &Folders) -> Markup {
+fn suggestions(v: &PageRequest, folders: &Folders) -> Html {
     let label = |kind| match kind {
         Usual::Home => say!(v, "Home directory"),
         Usual::Documents => say!(v, "Documents"),
@@ -148,7 +148,7 @@ fn suggestions(v: &PageRequest, folders: &Folders) -> Markup {
     }
 }
 
-fn browser(v: &PageRequest, f: &Folders) -> Markup {
+fn browser(v: &PageRequest, f: &Folders) -> Html {
     let inner = |child: &str| format!("{}#folders", link(v, "at", &format!("{}/{child}", f.at.trim_end_matches('/'))));
     html! {
         div.card {
@@ -202,7 +202,7 @@ fn size(v: &PageRequest, e: &Estimate) -> String {
     }
 }
 
-fn doubts(v: &PageRequest, e: &Estimate) -> Markup {
+fn doubts(v: &PageRequest, e: &Estimate) -> Html {
     let paths = v.many(e.unread, "path", "paths");
     let again = say!(
         v,

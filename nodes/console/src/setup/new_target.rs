@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Payload};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::drafts::{self, DraftAnswers, DraftView, PICTURE_SIDE};
@@ -180,7 +180,7 @@ pub fn form_page(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Page 
 }
 
 /// The findings about a folder, and the box that confirms them.
-fn doubts(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Markup {
+fn doubts(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Html {
     let found = html! { @for doubt in &draft.doubts { p { (english_sentence(v, doubt.text())) } } };
     let Some(consent) = draft.consent() else {
         return html! { @if !draft.doubts.is_empty() { div #doubts { (callout(StatusColor::Plain, found)) } } };
@@ -204,7 +204,7 @@ fn doubts(v: &PageRequest, draft: &DraftView, retry: &FormRetry) -> Markup {
     html! { div #doubts { (callout(StatusColor::Warn, content)) } }
 }
 
-fn fingerprint(v: &PageRequest, draft: &DraftView) -> Markup {
+fn fingerprint(v: &PageRequest, draft: &DraftView) -> Html {
     let groups = |print: &str| match print.contains(':') {
         true => print.to_owned(),
         false => print.as_bytes().chunks(8).map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "),

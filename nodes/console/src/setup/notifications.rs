@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::Api;
 use zoneward_http::api::actions::notifications::{self, ChannelView};
@@ -120,7 +120,7 @@ fn way(kind: &str, fields: &Fields) -> Result<ChannelKind, Failure> {
     }
 }
 
-fn title(v: &PageRequest, kind: &str, brand: &str) -> Markup {
+fn title(v: &PageRequest, kind: &str, brand: &str) -> Html {
     match kind {
         "mail" => html! { (say!(v, "Email")) },
         "ping" => html! { (say!(v, "External monitoring service")) },
@@ -175,7 +175,7 @@ pub fn page(v: &PageRequest, all: &[ChannelView], tested: Option<(String, Option
     Page::new(MenuEntry::Setup, say!(v, "Alerts"), body)
 }
 
-fn card(v: &PageRequest, c: &ChannelView) -> Markup {
+fn card(v: &PageRequest, c: &ChannelView) -> Html {
     let button = |page, label: String| {
         parts::post(v, page, html! { (label) span.unseen { " " (name(&c.name)) } }, true, &[("name", &c.name)])
     };

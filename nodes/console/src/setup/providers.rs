@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::drafts;
 use zoneward_http::api::{Api, Problem};
 
@@ -89,7 +89,7 @@ impl Provider {
         ALL.iter().find(|provider| provider.id == id).ok_or_else(addresses::no_page)
     }
 
-    fn title(&self, v: &PageRequest) -> Markup {
+    fn title(&self, v: &PageRequest) -> Html {
         match self.id {
             "webdav" => html! { (say!(v, "NAS (WebDAV)")) },
             "sftp" => html! { (say!(v, "NAS or server (SSH)")) },
@@ -129,7 +129,7 @@ impl Provider {
     }
 }
 
-pub fn list(v: &PageRequest) -> Markup {
+pub fn list(v: &PageRequest) -> Html {
     html! {
         section {
             h2 { (say!(v, "NAS or online storage")) }

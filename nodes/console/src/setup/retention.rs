@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::{ChangeBasis, retention};
 use zoneward_http::api::queries::retention::{FreedSpace, RetentionOverview, RulesChoice, rules, with_freed};
 use zoneward_http::api::{Api, Problem};
@@ -96,7 +96,7 @@ pub fn page(v: &PageRequest, r: &RetentionOverview, retry: &FormRetry) -> Page {
     retry.finish(Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Setup, say!(v, "Retention policy"), body) })
 }
 
-fn form(v: &PageRequest, choice: &RulesChoice, retry: &FormRetry) -> Markup {
+fn form(v: &PageRequest, choice: &RulesChoice, retry: &FormRetry) -> Html {
     let shown = choice.rules.clone().unwrap_or_else(standard);
     let labels = [
         say!(v, "Most recent"),
@@ -127,7 +127,7 @@ fn form(v: &PageRequest, choice: &RulesChoice, retry: &FormRetry) -> Markup {
     }
 }
 
-fn effect(v: &PageRequest, r: &RetentionOverview) -> Markup {
+fn effect(v: &PageRequest, r: &RetentionOverview) -> Html {
     let backups = |n: u64| v.many(n, "checkpoint", "checkpoints");
     let numbers = counts(&r.tried.rules.clone().unwrap_or_default()).map(|n| n.to_string());
     let mut hidden = vec![("seen", r.seen.as_str()), ("keep", if r.tried.rules.is_some() { "some" } else { "all" })];
@@ -162,7 +162,7 @@ fn effect(v: &PageRequest, r: &RetentionOverview) -> Markup {
     }
 }
 
-fn freed(v: &PageRequest, r: &RetentionOverview) -> Markup {
+fn freed(v: &PageRequest, r: &RetentionOverview) -> Html {
     let grace = v.span(r.former_s + u64::from(r.grace_s));
     let space = bytes(r.freed.map_or(0, |freed| freed.bytes));
     html! {

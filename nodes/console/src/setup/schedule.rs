@@ -2,7 +2,7 @@
 
 use actix_web::web::Data;
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::schedules::{DrillPlan, NewSchedule};
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::queries::setup::Setup;
@@ -59,7 +59,7 @@ fn weekly(v: &PageRequest, day: u8) -> String {
     say!(v, "Every {day}", day = days.split(' ').nth(day.into()).unwrap_or_default())
 }
 
-fn in_words(v: &PageRequest, s: &ScheduleView) -> Markup {
+fn in_words(v: &PageRequest, s: &ScheduleView) -> Html {
     html! {
         @match Recurrence::of(&s.cron) {
             _ if s.paused => (say!(v, "Manual only")),
@@ -71,7 +71,7 @@ fn in_words(v: &PageRequest, s: &ScheduleView) -> Markup {
     }
 }
 
-fn note(v: &PageRequest, s: &ScheduleView) -> Markup {
+fn note(v: &PageRequest, s: &ScheduleView) -> Html {
     html! {
         @if s.drill.is_some() { (say!(v, "Drills only, no backups")) " · " }
         @if s.sources.is_empty() { (say!(v, "All sources")) } @else { (v.many(s.sources.len() as u64, "source", "sources")) }
@@ -85,7 +85,7 @@ fn note(v: &PageRequest, s: &ScheduleView) -> Markup {
     }
 }
 
-pub fn list(v: &PageRequest, setup: &Setup) -> Markup {
+pub fn list(v: &PageRequest, setup: &Setup) -> Html {
     let change = |schedule: &str| {
         html! {
             td { a href=(v.to(format!("schedule?name={}", encoded(schedule)))) { (say!(v, "Change")) span.unseen { " " (name(schedule)) } } }

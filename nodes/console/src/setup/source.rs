@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::sources::SourcePatch;
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::queries::setup::{Allowed, Setup};
@@ -113,12 +113,12 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView, allowed: Allowed, re
 }
 
 /// The nodes that read a source.
-pub fn devices(v: &PageRequest, s: &SourceView) -> Markup {
+pub fn devices(v: &PageRequest, s: &SourceView) -> Html {
     html! { @if s.devices.is_empty() { (say!(v, "Any node")) } @else { (name(s.devices.join(", "))) } }
 }
 
 /// Asks for the consent of the node that is to read the source.
-fn consent(v: &PageRequest, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
+fn consent(v: &PageRequest, s: &SourceView, Allowed { allowed }: Allowed) -> Html {
     let refused = s.refused.as_ref().is_some_and(|r| r.result_code == ZoneError::PATH_NOT_ALLOWED);
     let content = match allowed {
         Some(false) | None if s.kind != "folder" && (allowed.is_some() || refused || s.last_success.is_none()) => {
@@ -141,7 +141,7 @@ fn consent(v: &PageRequest, s: &SourceView, Allowed { allowed }: Allowed) -> Mar
     callout(StatusColor::Warn, content)
 }
 
-fn refusal(v: &PageRequest, s: &SourceView) -> Markup {
+fn refusal(v: &PageRequest, s: &SourceView) -> Html {
     let Some(r) = s.refused.as_ref().filter(|r| r.result_code != ZoneError::PATH_NOT_ALLOWED) else { return html! {} };
     callout(
         StatusColor::Bad,
@@ -158,7 +158,7 @@ fn refusal(v: &PageRequest, s: &SourceView) -> Markup {
     )
 }
 
-fn figures(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
+fn figures(v: &PageRequest, setup: &Setup, s: &SourceView) -> Html {
     let Some(at) = &s.last_success else { return html! {} };
     let Some(size) = s.bytes else { return html! {} };
     let present = s.copies_present.unwrap_or(0);
@@ -193,7 +193,7 @@ fn kind(v: &PageRequest, s: &SourceView) -> String {
     }
 }
 
-fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
+fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Html {
     html! {
         div.card { dl.facts {
             dt { (kind(v, s)) }
@@ -236,7 +236,7 @@ fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Markup {
     }
 }
 
-pub fn restore_section(v: &PageRequest, s: &SourceView) -> Markup {
+pub fn restore_section(v: &PageRequest, s: &SourceView) -> Html {
     let link = |to: String, label: String| html! { a.button.quiet href=(v.to(to)) { (label) } };
     let files = |label: String| link(format!("files?at={}", encoded(&s.name)), label);
     let drill = parts::post(v, &addresses::new_job(&s.id), say!(v, "Run a drill now"), true, &[("action", "drill")]);

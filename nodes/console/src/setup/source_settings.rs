@@ -1,6 +1,6 @@
 //! The settings of a source as a form. It shows only those that apply to the source's kind.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Problem;
 use zoneward_http::api::views::SourceView;
 use zoneward_model::records::Source;
@@ -69,7 +69,7 @@ impl SourceSettingsForm {
         })
     }
 
-    pub fn fields(&self, v: &PageRequest, retry: &FormRetry) -> Markup {
+    pub fn fields(&self, v: &PageRequest, retry: &FormRetry) -> Html {
         let priority = self.priority;
         let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![

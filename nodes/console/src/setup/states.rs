@@ -1,6 +1,6 @@
 //! The status of a source, a target or a node, in words: short for the lists, and as the first lines of its own page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::views::{NodeView, SourceView, TargetView};
 use zoneward_model::health::safety_rating::RatingCause;
@@ -30,7 +30,7 @@ impl SetupStatus {
         Self { tone, short, first, second }
     }
 
-    pub fn hero(&self, of: &str, action: Markup) -> Markup {
+    pub fn hero(&self, of: &str, action: Html) -> Html {
         hero(self.tone, self.tone.icon(), named(self.first.clone(), &[of]), &self.second, action)
     }
 
@@ -76,12 +76,12 @@ fn tone(issue: &HealthIssue) -> StatusColor {
 }
 
 /// Those problems as boxes, each with its commands.
-pub fn troubles(v: &PageRequest, setup: &Setup, id: &str) -> Markup {
+pub fn troubles(v: &PageRequest, setup: &Setup, id: &str) -> Html {
     html! { @for issue in others(setup, id) { (explained(v, issue)) } }
 }
 
 /// A problem with its advice and its commands.
-pub fn explained(v: &PageRequest, issue: &HealthIssue) -> Markup {
+pub fn explained(v: &PageRequest, issue: &HealthIssue) -> Html {
     let (text, advice) = said(issue);
     let content = html! {
         p { (sentence(v, &text, issue.subject.name())) }

@@ -1,6 +1,6 @@
 //! The zone's own store, and what friends store for each other. Commands change both.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_backup::health::proof::ProofVerdict;
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_ops::bucket_store::{StoreDiskState, StoreLevel, StoreView};
@@ -12,7 +12,7 @@ use super::states::explained;
 use crate::PageRequest;
 use crate::widgets::parts::{StatusColor, name, state};
 
-pub(super) fn section(v: &PageRequest, setup: &Setup) -> Markup {
+pub(super) fn section(v: &PageRequest, setup: &Setup) -> Html {
     html! {
         @if let Some(store) = &setup.store {
             section #store data-live {
@@ -30,7 +30,7 @@ pub(super) fn section(v: &PageRequest, setup: &Setup) -> Markup {
     }
 }
 
-fn facts(v: &PageRequest, store: &StoreView) -> Markup {
+fn facts(v: &PageRequest, store: &StoreView) -> Html {
     let rung = |ladder, level: &StoreLevel| v.shown(i18n::rung(ladder, level.number).name);
     html! {
         dt { (say!(v, "Verified copies")) }
@@ -45,7 +45,7 @@ fn facts(v: &PageRequest, store: &StoreView) -> Markup {
     }
 }
 
-fn disks(v: &PageRequest, store: &StoreView) -> Markup {
+fn disks(v: &PageRequest, store: &StoreView) -> Html {
     let standing = |disk: StoreDiskState| match disk {
         StoreDiskState::Checked => state(StatusColor::Good, say!(v, "Verified")),
         StoreDiskState::Unchecked => state(StatusColor::Plain, say!(v, "Verifying")),
@@ -61,7 +61,7 @@ fn disks(v: &PageRequest, store: &StoreView) -> Markup {
     }
 }
 
-fn buckets(v: &PageRequest, store: &StoreView) -> Markup {
+fn buckets(v: &PageRequest, store: &StoreView) -> Html {
     html! {
         table.entries aria-label=(say!(v, "Buckets")) { tbody { @for bucket in &store.buckets { tr {
             th scope="row" {
@@ -78,7 +78,7 @@ fn buckets(v: &PageRequest, store: &StoreView) -> Markup {
     }
 }
 
-pub(super) fn friends(v: &PageRequest, setup: &Setup) -> Markup {
+pub(super) fn friends(v: &PageRequest, setup: &Setup) -> Html {
     html! {
         @if !setup.balances.is_empty() {
             section #friends data-live {
@@ -89,7 +89,7 @@ pub(super) fn friends(v: &PageRequest, setup: &Setup) -> Markup {
     }
 }
 
-fn friend(v: &PageRequest, balance: &Balance) -> Markup {
+fn friend(v: &PageRequest, balance: &Balance) -> Html {
     let share = |used: u64, quota: Option<u64>| match quota {
         Some(quota) => say!(v, "{used} of {quota}", used = bytes(used), quota = bytes(quota)),
         None => bytes(used),

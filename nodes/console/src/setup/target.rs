@@ -2,7 +2,7 @@
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::actions::target_checks::{self, TargetCheck, TargetCheckOutcome};
 use zoneward_http::api::actions::targets::TargetPatch;
 use zoneward_http::api::actions::{self, ChangeBasis};
@@ -106,7 +106,7 @@ pub fn page(
     retry.finish(Page::new(MenuEntry::Setup, &t.name, body).busy(testing || t.left_to_copy.is_some_and(|n| n > 0)))
 }
 
-fn action(v: &PageRequest, t: &TargetView, testing: bool) -> Markup {
+fn action(v: &PageRequest, t: &TargetView, testing: bool) -> Html {
     html! {
         @if t.left_to_copy == Some(0) { a.button href=(v.to(format!("targets/{}/remove", t.id))) { (say!(v, "Remove the target")) } }
         @else if testing { button disabled { (say!(v, "Testing…")) } }
@@ -114,7 +114,7 @@ fn action(v: &PageRequest, t: &TargetView, testing: bool) -> Markup {
     }
 }
 
-fn away(v: &PageRequest, t: &TargetView) -> Markup {
+fn away(v: &PageRequest, t: &TargetView) -> Html {
     html! {
         @if !t.away.is_empty() && !t.swapped_out {
             (callout(StatusColor::Bad, html! { @for away in &t.away { p { strong { (name(&away.device)) } (say!(v, ": ")) (english(v, &away.why)) } } }))
@@ -122,7 +122,7 @@ fn away(v: &PageRequest, t: &TargetView) -> Markup {
     }
 }
 
-fn on_trust(v: &PageRequest, t: &TargetView) -> Markup {
+fn on_trust(v: &PageRequest, t: &TargetView) -> Html {
     let text = say!(
         v,
         "You set this target to “Off-site”, but it was detected on-site. If it stays here, change its location below."
@@ -131,7 +131,7 @@ fn on_trust(v: &PageRequest, t: &TargetView) -> Markup {
     html! { @if t.is_found_near() && is_said { (callout(StatusColor::Warn, html! { p { (text) } })) } }
 }
 
-fn figures(v: &PageRequest, t: &TargetView) -> Markup {
+fn figures(v: &PageRequest, t: &TargetView) -> Html {
     let unknown = || say!(v, "Unknown");
     let growth = t.growth_bytes_per_day.filter(|n| *n > 0).map(|n| say!(v, "Grows by {n} a day", n = bytes(n)));
     let full = t.free_bytes.and(t.full_in_days).map(|n| say!(v, "Full in about {n}", n = v.many(n, "day", "days")));
@@ -152,7 +152,7 @@ fn figures(v: &PageRequest, t: &TargetView) -> Markup {
     }
 }
 
-fn facts(v: &PageRequest, t: &TargetView) -> Markup {
+fn facts(v: &PageRequest, t: &TargetView) -> Html {
     html! {
         div.card { dl.facts {
             dt { (say!(v, "Address")) } dd { (name(&t.url)) }
@@ -193,11 +193,11 @@ fn facts(v: &PageRequest, t: &TargetView) -> Markup {
     }
 }
 
-fn set(v: &PageRequest, t: &TargetView, field: &str, on: bool, label: String) -> Markup {
+fn set(v: &PageRequest, t: &TargetView, field: &str, on: bool, label: String) -> Html {
     parts::post(v, &format!("targets/{}/switch", t.id), label, true, &[("seen", &t.seen), (field, &on.to_string())])
 }
 
-fn pause(v: &PageRequest, t: &TargetView) -> Markup {
+fn pause(v: &PageRequest, t: &TargetView) -> Html {
     let label = if t.paused { say!(v, "Resume") } else { say!(v, "Pause") };
     html! {
         div.card.last {
@@ -207,7 +207,7 @@ fn pause(v: &PageRequest, t: &TargetView) -> Markup {
     }
 }
 
-fn leaving(v: &PageRequest, setup: &Setup, t: &TargetView) -> Markup {
+fn leaving(v: &PageRequest, setup: &Setup, t: &TargetView) -> Html {
     let has_other = setup.targets.iter().any(|other| other.id != t.id && !other.paused && !other.evacuating);
     html! {
         div.card.last {
@@ -259,7 +259,7 @@ const AHEAD_MAX: u64 = 365;
 const PREDICTED_MAX: u64 = 3650;
 
 /// `days` has the bytes of each day until today.
-pub fn growth_chart(v: &PageRequest, t: &TargetView, days: &[u64]) -> Markup {
+pub fn growth_chart(v: &PageRequest, t: &TargetView, days: &[u64]) -> Html {
     let &[_, .., today] = days else { return html! {} };
     let past = days.len() as u64 - 1;
     let is_filling = !t.paused && !t.evacuating;

@@ -2,7 +2,7 @@
 
 use actix_web::post;
 use actix_web::web::{Data, Path};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 use zoneward_http::api::actions::targets::TargetPatch;
 use zoneward_http::api::actions::{self, ChangeBasis};
@@ -118,7 +118,7 @@ fn whole(bytes: u64) -> String {
     format!("{} {}", bytes >> (10 * units), ["B", "KiB", "MiB", "GiB", "TiB"][units as usize])
 }
 
-pub fn settings(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup {
+pub fn settings(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Html {
     let TargetFormValues { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
         TargetFormValues::of(t);
     let pers = [("month".into(), say!(v, "month")), ("TiB/month".into(), say!(v, "TiB per month"))];
@@ -161,7 +161,7 @@ pub fn settings(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup {
 }
 
 /// The form for new credentials of a target that has some.
-pub fn new_secrets(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup {
+pub fn new_secrets(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Html {
     let Some(url) = t.url.parse().ok().filter(Url::needs_credentials) else { return html! {} };
     let fault = retry.fault(
         v,
@@ -185,7 +185,7 @@ pub fn new_secrets(v: &PageRequest, t: &TargetView, retry: &FormRetry) -> Markup
     }
 }
 
-pub fn name_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Markup {
+pub fn name_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Html {
     let advice = say!(v, "Choose a name that no other target has. Use only letters, digits, - _ and . in it.");
     Field::new("name", say!(v, "Name"))
         .fault(retry.plain_fault("name", advice))
@@ -202,7 +202,7 @@ pub fn domain(place: &str, name: &str) -> String {
     if matches!(place, "site" | "elsewhere") { format!("{place}/{name}") } else { String::new() }
 }
 
-pub fn place_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Markup {
+pub fn place_field(v: &PageRequest, retry: &FormRetry, stored: &str) -> Html {
     let places = [
         (String::new(), say!(v, "Detect automatically")),
         ("site".into(), say!(v, "On-site")),
@@ -260,7 +260,7 @@ pub fn typed_secrets(fields: &Fields, url: &Url) -> Credentials {
 }
 
 /// The fields for credentials. They are always empty: `kept` names those that need not be typed again.
-pub fn secret_fields(v: &PageRequest, url: &Url, kept: &[String], fault: Option<(ProbeStep, Markup)>) -> Markup {
+pub fn secret_fields(v: &PageRequest, url: &Url, kept: &[String], fault: Option<(ProbeStep, Html)>) -> Html {
     let field = |name: &'static str| {
         let (label, hint, step) = about(v, name);
         let hint = match kept.iter().any(|known| known == name) {
@@ -283,7 +283,7 @@ pub fn secret_fields(v: &PageRequest, url: &Url, kept: &[String], fault: Option<
 }
 
 /// The label and hint of a credential, and the step of the test that fails if it is wrong.
-fn about(v: &PageRequest, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
+fn about(v: &PageRequest, name: &str) -> (String, Option<Html>, Option<ProbeStep>) {
     let secret = || Some(html! { (say!(v, "What you enter is stored encrypted and is never shown again.")) });
     let printed = |command: &str| Some(html! { (say!(v, "As printed by ")) code translate="no" { (command) } });
     match name {

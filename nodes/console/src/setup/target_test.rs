@@ -1,6 +1,6 @@
 //! The test of a target, line by line.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::actions::target_checks::{TargetCheck, TargetCheckLine, TargetCheckOutcome};
 use zoneward_ops::targets::probe::ProbeStep;
@@ -9,7 +9,7 @@ use zoneward_ops::text::units::bytes;
 use crate::PageRequest;
 use crate::widgets::parts::{StatusColor, english_sentence, name, state};
 
-pub fn lines(v: &PageRequest, check: &TargetCheck) -> Markup {
+pub fn lines(v: &PageRequest, check: &TargetCheck) -> Html {
     html! {
         ol.card.lines {
             @for line in &check.lines { li data-step=(format!("{:?}", line.step).to_lowercase()) {

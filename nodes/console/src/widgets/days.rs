@@ -1,6 +1,6 @@
 //! The last days as a row of bars. Height and fill show the result, not colour alone.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::queries::activity::DayView;
 use zoneward_ops::health::activity_log::Outcome;
 
@@ -21,7 +21,7 @@ fn bar(v: &PageRequest, day: &DayView) -> (&'static str, usize, String) {
 }
 
 /// The content of `section.days`.
-pub fn strip(v: &PageRequest, days: &[DayView], with_link: bool) -> Markup {
+pub fn strip(v: &PageRequest, days: &[DayView], with_link: bool) -> Html {
     let date = |day: &DayView| day.date.parse().map(|date| v.date(date)).unwrap_or_default();
     let count = |class| days.iter().filter(|day| bar(v, day).0 == class).count();
     let n = days.len();

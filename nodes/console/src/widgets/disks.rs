@@ -1,6 +1,6 @@
 //! The list from which a plugged-in disk is picked.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_ops::targets::disks::{AttachedDisk, MountState};
 use zoneward_ops::text::units::bytes;
@@ -9,11 +9,7 @@ use crate::PageRequest;
 use crate::widgets::parts::{StatusColor, english, name, state};
 
 /// A live section. `pick` draws the control of a disk that is mounted.
-pub fn list(
-    v: &PageRequest,
-    disks: &Result<Vec<AttachedDisk>, Text>,
-    pick: impl Fn(&AttachedDisk) -> Markup,
-) -> Markup {
+pub fn list(v: &PageRequest, disks: &Result<Vec<AttachedDisk>, Text>, pick: impl Fn(&AttachedDisk) -> Html) -> Html {
     html! {
         section #disks data-live {
             h2 { (say!(v, "Disks on this computer")) }
@@ -29,7 +25,7 @@ pub fn list(
     }
 }
 
-fn about(v: &PageRequest, disk: &AttachedDisk) -> Markup {
+fn about(v: &PageRequest, disk: &AttachedDisk) -> Html {
     let size = bytes(disk.size_bytes);
     html! {
         @match disk.state {

@@ -1,7 +1,7 @@
 //! Failures as a visitor reads them.
 
 use actix_web::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_http::api::Problem;
 use zoneward_ops::errors::table;
 use zoneward_ops::i18n::capital;
@@ -21,7 +21,7 @@ fn title(v: &PageRequest, problem: &Problem) -> String {
     }
 }
 
-fn details(v: &PageRequest, problem: &Problem) -> Markup {
+fn details(v: &PageRequest, problem: &Problem) -> Html {
     let failure = &problem.failure;
     // That advice is about ETags, which no browser sends.
     let help = if problem.status == StatusCode::PRECONDITION_FAILED { None } else { failure.help.as_ref() };
@@ -33,7 +33,7 @@ fn details(v: &PageRequest, problem: &Problem) -> Markup {
 }
 
 /// The failure of a form, above its fields.
-pub fn notice(v: &PageRequest, problem: &Problem) -> Markup {
+pub fn notice(v: &PageRequest, problem: &Problem) -> Html {
     let title = told(v, &title(v, problem));
     html! { div role="alert" { (callout(StatusColor::Bad, html! { p { strong { (title) } } (details(v, problem)) })) } }
 }

@@ -7,7 +7,7 @@ use actix_web::dev::Payload;
 use actix_web::http::Method;
 use actix_web::web::Bytes;
 use actix_web::{FromRequest, HttpRequest};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use percent_encoding::percent_decode;
 
 /// The fields of a posted form, or else of the query. A name may come several times, and values are bytes, as names of
@@ -64,8 +64,8 @@ impl FromRequest for Fields {
 pub struct Field<'a> {
     name: &'a str,
     label: String,
-    hint: Option<Markup>,
-    fault: Option<Markup>,
+    hint: Option<Html>,
+    fault: Option<Html>,
 }
 
 impl<'a> Field<'a> {
@@ -74,16 +74,16 @@ impl<'a> Field<'a> {
     }
 
     /// The effect of the setting, in words.
-    pub fn hint(self, hint: impl Render) -> Self {
-        Self { hint: Some(hint.render()), ..self }
+    pub fn hint(self, hint: impl ToHtml) -> Self {
+        Self { hint: Some(hint.to_html()), ..self }
     }
 
-    pub fn fault(self, fault: Option<Markup>) -> Self {
+    pub fn fault(self, fault: Option<Html>) -> Self {
         Self { fault, ..self }
     }
 
     /// `kind` is the `type` of the element: `text`, `password`, `date` …
-    pub fn input(self, kind: &str, value: &str) -> Markup {
+    pub fn input(self, kind: &str, value: &str) -> Html {
         let (about, invalid) = self.described();
         self.around(html! {
             input id=(self.name) name=(self.name) type=(kind) value=(value) aria-describedby=[about] aria-invalid=[invalid]
@@ -92,7 +92,7 @@ impl<'a> Field<'a> {
     }
 
     /// A browser does not autofill it with a saved password.
-    pub fn new_password(self) -> Markup {
+    pub fn new_password(self) -> Html {
         let (about, invalid) = self.described();
         self.around(html! {
             input id=(self.name) name=(self.name) type="password" autocomplete="new-password" aria-describedby=[about]
@@ -100,7 +100,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    pub fn lines(self, value: &str) -> Markup {
+    pub fn lines(self, value: &str) -> Html {
         let (about, invalid) = self.described();
         self.around(html! {
             textarea id=(self.name) name=(self.name) rows="4" aria-describedby=[about] aria-invalid=[invalid]
@@ -109,7 +109,7 @@ impl<'a> Field<'a> {
     }
 
     /// `options` are values with their labels.
-    pub fn select(self, options: &[(String, String)], chosen: &str) -> Markup {
+    pub fn select(self, options: &[(String, String)], chosen: &str) -> Html {
         let (about, invalid) = self.described();
         self.around(html! {
             select id=(self.name) name=(self.name) aria-describedby=[about] aria-invalid=[invalid] {
@@ -123,7 +123,7 @@ impl<'a> Field<'a> {
         (about, self.fault.as_ref().map(|_| "true"))
     }
 
-    fn around(&self, control: Markup) -> Markup {
+    fn around(&self, control: Html) -> Html {
         html! {
             div.field {
                 label for=(self.name) { (self.label) }

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use zoneward_http::api::queries::top::TopBar;
 use zoneward_http::api::{Api, queries};
 use zoneward_ops::i18n::Lang;
@@ -48,7 +48,7 @@ pub struct Page {
     pub entry: Option<MenuEntry>,
     pub title: String,
     /// It has one `h1`. Elements with an `id` and `data-live` follow the zone; input fields must be outside them.
-    pub body: Markup,
+    pub body: Html,
     pub status: StatusCode,
     /// Something on it changes by itself, so it is refreshed every second and a half.
     pub busy: bool,
@@ -59,7 +59,7 @@ pub struct Page {
 }
 
 impl Page {
-    pub fn new(entry: impl Into<Option<MenuEntry>>, title: impl Into<String>, body: Markup) -> Self {
+    pub fn new(entry: impl Into<Option<MenuEntry>>, title: impl Into<String>, body: Html) -> Self {
         Self {
             entry: entry.into(),
             title: title.into(),
@@ -101,7 +101,7 @@ pub fn respond(v: &PageRequest, top: Option<&TopBar>, page: Page) -> HttpRespons
     HttpResponse::build(page.status).content_type("text/html; charset=utf-8").body(draw(v, top, &page).into_string())
 }
 
-pub fn draw(v: &PageRequest, top: Option<&TopBar>, page: &Page) -> Markup {
+pub fn draw(v: &PageRequest, top: Option<&TopBar>, page: &Page) -> Html {
     let listens = top.is_some() || page.alone;
     let live = listens && page.status == StatusCode::OK && !v.posted && !page.still;
     let zone = top.map(|top| format!(" · {}", top.name)).unwrap_or_default();
@@ -135,7 +135,7 @@ pub fn draw(v: &PageRequest, top: Option<&TopBar>, page: &Page) -> Markup {
     }
 }
 
-fn name(v: &PageRequest, top: Option<&TopBar>) -> Markup {
+fn name(v: &PageRequest, top: Option<&TopBar>) -> Html {
     let level = top.map(|top| top.level);
     html! {
         a #zone .zone.(level.map_or(StatusColor::Plain, StatusColor::of_level).class()) data-live href=(v.to("")) {
@@ -146,7 +146,7 @@ fn name(v: &PageRequest, top: Option<&TopBar>) -> Markup {
     }
 }
 
-fn menu(v: &PageRequest, current: Option<MenuEntry>) -> Markup {
+fn menu(v: &PageRequest, current: Option<MenuEntry>) -> Html {
     html! {
         nav aria-label=(say!(v, "Pages")) { ul {
             @for entry in MenuEntry::ALL {
@@ -159,7 +159,7 @@ fn menu(v: &PageRequest, current: Option<MenuEntry>) -> Markup {
     }
 }
 
-fn languages(v: &PageRequest) -> Markup {
+fn languages(v: &PageRequest) -> Html {
     let query = if v.query.is_empty() { String::new() } else { format!("{}&", v.query) };
     html! {
         @for lang in Lang::ALL.iter().filter(|lang| **lang != v.lang) {
@@ -170,7 +170,7 @@ fn languages(v: &PageRequest) -> Markup {
 }
 
 /// One line under the menu, for work that the page itself does not show.
-fn notes(v: &PageRequest, top: &TopBar, entry: Option<MenuEntry>) -> Markup {
+fn notes(v: &PageRequest, top: &TopBar, entry: Option<MenuEntry>) -> Html {
     let shown = v.is_owner()
         && top.restoring > 0
         && !matches!(entry, Some(MenuEntry::Home | MenuEntry::Activity))

@@ -1,6 +1,6 @@
 //! The pieces that pages are made of. `assets/app.css` has their look.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use zoneward_base::message::Text;
 use zoneward_ops::errors::convert::doubt_text;
 use zoneward_ops::health::issues::{Headline, sentences};
@@ -99,17 +99,17 @@ impl Icon {
     }
 }
 
-pub fn icon(icon: Icon) -> Markup {
+pub fn icon(icon: Icon) -> Html {
     html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { @for d in icon.paths() { path d=(d) {} } } }
 }
 
 /// A name, a path or another text of the user's own: never translated, and broken anywhere if it is too long.
-pub fn name(text: impl Render) -> Markup {
+pub fn name(text: impl ToHtml) -> Html {
     html! { span.name translate="no" { (text) } }
 }
 
 /// The computers of a row, after its name: ` on nas, laptop`. Nothing if there are none.
-pub fn on_devices(v: &PageRequest, devices: &[String]) -> Markup {
+pub fn on_devices(v: &PageRequest, devices: &[String]) -> Html {
     html! { @if !devices.is_empty() { (named(say!(v, " on @"), &[&devices.join(&say!(v, ", "))])) } }
 }
 
@@ -119,17 +119,17 @@ pub fn gap(v: &PageRequest) -> String {
 }
 
 /// A message of the program in the visitor's language. Words that have no translation are marked as English.
-pub fn english(v: &PageRequest, text: impl Into<Text>) -> Markup {
+pub fn english(v: &PageRequest, text: impl Into<Text>) -> Html {
     told(v, &v.shown(text))
 }
 
 /// The same as a sentence of its own.
-pub fn english_sentence(v: &PageRequest, text: impl Into<Text>) -> Markup {
+pub fn english_sentence(v: &PageRequest, text: impl Into<Text>) -> Html {
     sentence(v, text, "")
 }
 
 /// A message as a sentence. One that begins with the name `subject` or with a command keeps its small letter.
-pub fn sentence(v: &PageRequest, text: impl Into<Text>, subject: &str) -> Markup {
+pub fn sentence(v: &PageRequest, text: impl Into<Text>, subject: &str) -> Html {
     let text = v.shown(text);
     let is_typed = ["zoneward ", "sudo ", "--"].iter().any(|start| text.starts_with(start));
     let text = if is_typed
@@ -147,7 +147,7 @@ pub fn sentence(v: &PageRequest, text: impl Into<Text>, subject: &str) -> Markup
 
 /// A finished text that holds names and paths. In a language with another script, the words of the system or of a
 /// server are marked as English.
-pub fn told(v: &PageRequest, text: &str) -> Markup {
+pub fn told(v: &PageRequest, text: &str) -> Html {
     let is_latin = |c: char| c < '\u{2e80}';
     let has_other_script = !v.lang.name().starts_with(is_latin);
     let mut pieces: Vec<String> = Vec::new();
@@ -177,12 +177,12 @@ fn is_prose(text: &str) -> bool {
 }
 
 /// The first line of a page, which answers its question, and the sentence under it. It is live.
-pub fn heading(first: impl Render, second: impl Render) -> Markup {
+pub fn heading(first: impl ToHtml, second: impl ToHtml) -> Html {
     html! { div #heading .heading data-live { h1 { (first) } p { (second) } } }
 }
 
 /// A heading with a shape and a colour, and a place for the one button. It is live.
-pub fn hero(tone: StatusColor, shape: Icon, first: impl Render, second: impl Render, action: Markup) -> Markup {
+pub fn hero(tone: StatusColor, shape: Icon, first: impl ToHtml, second: impl ToHtml, action: Html) -> Html {
     html! {
         div #heading .hero.(tone.class()) data-live {
             div.mark { (icon(shape)) }
@@ -193,7 +193,7 @@ pub fn hero(tone: StatusColor, shape: Icon, first: impl Render, second: impl Ren
 }
 
 /// The hero of Home and Safety.
-pub fn verdict(v: &PageRequest, headline: Headline, second: impl Render, action: Markup) -> Markup {
+pub fn verdict(v: &PageRequest, headline: Headline, second: impl ToHtml, action: Html) -> Html {
     let (tone, shape) = match headline {
         Headline::Empty => (StatusColor::Plain, Icon::Shield),
         Headline::NoSources | Headline::Attention => (StatusColor::Warn, Icon::Triangle),
@@ -204,26 +204,26 @@ pub fn verdict(v: &PageRequest, headline: Headline, second: impl Render, action:
 }
 
 /// The link up from a page below a menu entry. It comes before the heading.
-pub fn back(v: &PageRequest, page: &str, label: impl Render) -> Markup {
+pub fn back(v: &PageRequest, page: &str, label: impl ToHtml) -> Html {
     html! { p.back { a href=(v.to(page)) { (label) } } }
 }
 
 /// A state in a cell or a line: shape, colour and words.
-pub fn state(tone: StatusColor, words: impl Render) -> Markup {
+pub fn state(tone: StatusColor, words: impl ToHtml) -> Html {
     html! { span.state.(tone.class()) { (icon(tone.icon())) span { (words) } } }
 }
 
-pub fn callout(tone: StatusColor, content: Markup) -> Markup {
+pub fn callout(tone: StatusColor, content: Html) -> Html {
     html! { div.callout.(tone.class()) { (icon(tone.icon())) div { (content) } } }
 }
 
 /// One figure, inside `dl.figures`.
-pub fn figure(label: impl Render, value: impl Render, note: impl Render) -> Markup {
+pub fn figure(label: impl ToHtml, value: impl ToHtml, note: impl ToHtml) -> Html {
     html! { div { dt { (label) } dd.big { (value) } dd.hush { (note) } } }
 }
 
 /// A command to type, with a button that copies it.
-pub fn command(v: &PageRequest, text: impl Into<Text>) -> Markup {
+pub fn command(v: &PageRequest, text: impl Into<Text>) -> Html {
     let text = v.shown(text);
     // A line must not end at a hyphen: on paper, nobody could tell whether a space follows.
     let words = html! {
@@ -238,7 +238,7 @@ pub fn command(v: &PageRequest, text: impl Into<Text>) -> Markup {
 }
 
 /// A button that posts to a page. `fields` are hidden.
-pub fn post(v: &PageRequest, page: &str, label: impl Render, quiet: bool, fields: &[(&str, &str)]) -> Markup {
+pub fn post(v: &PageRequest, page: &str, label: impl ToHtml, quiet: bool, fields: &[(&str, &str)]) -> Html {
     html! {
         form method="post" action=(v.to(page)) {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
@@ -256,7 +256,7 @@ pub struct ByteProgress {
 }
 
 /// A card with a bar: the work, its time left, its figures, and a link or a button. `id` is unique on the page.
-pub fn running(v: &PageRequest, id: &str, label: Markup, p: &ByteProgress, action: Markup) -> Markup {
+pub fn running(v: &PageRequest, id: &str, label: Html, p: &ByteProgress, action: Html) -> Html {
     // 100 % is for work that has ended.
     let percent = p.total.and_then(|total| (u128::from(p.done) * 100).checked_div(total.into())).map(|n| n.min(99));
     let done = bytes(p.done);
@@ -279,23 +279,23 @@ pub fn running(v: &PageRequest, id: &str, label: Markup, p: &ByteProgress, actio
 }
 
 /// One of several next steps, inside `ul.choices`. `to` is a full address.
-pub fn choice(to: &str, label: impl Render, note: impl Render) -> Markup {
+pub fn choice(to: &str, label: impl ToHtml, note: impl ToHtml) -> Html {
     html! { li { a.card href=(to) { strong { (label) } span.hush { (note) } } } }
 }
 
 /// A text with each `@` replaced by a name.
-pub fn named(text: String, names: &[&str]) -> Markup {
+pub fn named(text: String, names: &[&str]) -> Html {
     html! { @for (n, part) in text.split('@').enumerate() { (part) @if let Some(it) = names.get(n) { (name(it)) } } }
 }
 
 /// The link to a task that needs the owner's passphrase or the kit. `task` is its name in the assistant.
-pub fn by_assistant(v: &PageRequest, device: &str, task: &str) -> Markup {
+pub fn by_assistant(v: &PageRequest, device: &str, task: &str) -> Html {
     let text = say!(v, "On @, open “Zoneward Assistant” from the applications menu and choose “{task}”.");
     html! { p { (named(text, &[device])) } }
 }
 
 /// Warns of files whose last change a recovery point lacks, and of unreadable recovery points.
-pub fn moment_warnings(v: &PageRequest, taken: &[TakenView], doubts: &[Text]) -> Markup {
+pub fn moment_warnings(v: &PageRequest, taken: &[TakenView], doubts: &[Text]) -> Html {
     let late: u64 = taken.iter().map(|taken| taken.late_count).sum();
     let content = html! {
         @if late > 0 {

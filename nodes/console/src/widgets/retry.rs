@@ -1,7 +1,7 @@
 //! A form that is drawn again because it failed: with what was typed, and the error at its field.
 
 use actix_web::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::Problem;
 use zoneward_ops::i18n::capital;
@@ -46,17 +46,17 @@ impl FormRetry {
     }
 
     /// The error of a field: `advice` in the visitor's language, then the program's own message.
-    pub fn fault(&self, v: &PageRequest, field: &str, advice: String) -> Option<Markup> {
+    pub fn fault(&self, v: &PageRequest, field: &str, advice: String) -> Option<Html> {
         self.detail(field).map(|detail| html! { (advice) " " span.hush { (english(v, detail)) } })
     }
 
     /// The error of a field whose `advice` says all.
-    pub fn plain_fault(&self, field: &str, advice: String) -> Option<Markup> {
+    pub fn plain_fault(&self, field: &str, advice: String) -> Option<Html> {
         self.detail(field).map(|_| html! { (capital(&advice)) })
     }
 
     /// The failure above the forms, unless one of these fields shows it.
-    pub fn notice(&self, v: &PageRequest, fields: &[&str]) -> Markup {
+    pub fn notice(&self, v: &PageRequest, fields: &[&str]) -> Html {
         let stale = say!(
             v,
             "Someone changed these settings in the meantime, so your changes were not saved. The \
@@ -74,7 +74,7 @@ impl FormRetry {
     }
 
     /// The version that a form carries: the one that it was first drawn from.
-    pub fn seen(&self, now: &str) -> Markup {
+    pub fn seen(&self, now: &str) -> Html {
         html! { input type="hidden" name="seen" value=(self.value("seen", now)); }
     }
 
@@ -101,7 +101,7 @@ pub fn with_stored(mut options: Vec<(String, String)>, stored: &str, label: Stri
 }
 
 /// The button of a form, and the note that its last values were saved.
-pub fn save(v: &PageRequest) -> Markup {
+pub fn save(v: &PageRequest) -> Html {
     let saved = v.query.split('&').any(|pair| pair == "saved");
     html! {
         div.row {

@@ -1,8 +1,8 @@
 //! Times and durations as a visitor reads them.
 
 use jiff::civil::Date;
-use jiff::{Timestamp, Zoned};
-use maud::{Markup, html};
+use jiff::{Timestamp, ZonedDateTime};
+use maud::{Html, html};
 use zoneward_ops::text::units::utc_time;
 
 use crate::PageRequest;
@@ -25,9 +25,9 @@ impl PointInTime for String {
 }
 
 impl PageRequest {
-    pub fn zoned(&self, ms: u64) -> Zoned {
+    pub fn zoned(&self, ms: u64) -> ZonedDateTime {
         let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-        at.unwrap_or(Timestamp::MAX).to_zoned(self.time_zone.clone())
+        at.unwrap_or(Timestamp::MAX).to_zoned_datetime(self.time_zone.clone())
     }
 
     /// `4 Dec`, with the year if it is not this one.
@@ -64,7 +64,7 @@ impl PageRequest {
     }
 
     /// The same for a cell or a figure: with a capital, as a `time` element.
-    pub fn moment(&self, at: &impl PointInTime) -> Markup {
+    pub fn moment(&self, at: &impl PointInTime) -> Html {
         html! { time datetime=(utc_time(at.ms())) { (zoneward_ops::i18n::capital(&self.when(at))) } }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use zoneward_actors::node::running_steps::STALLED_S;
 use zoneward_http::api::queries::activity::RunningView;
 use zoneward_http::api::queries::restores::RestoreView;
@@ -19,14 +19,14 @@ pub fn short_name(path: &str) -> &str {
 }
 
 /// `photos, music and 2 more`
-pub fn names<'a>(v: &PageRequest, paths: impl Iterator<Item = &'a String>, others: u64) -> Markup {
+pub fn names<'a>(v: &PageRequest, paths: impl Iterator<Item = &'a String>, others: u64) -> Html {
     let all: Vec<_> = paths.map(|path| short_name(path)).collect();
     let (shown, rest) = all.split_at(all.len().min(3));
     let more = others + rest.len() as u64;
     html! { (name(shown.join(&say!(v, ", ")))) @if more > 0 { (say!(v, " and {more} more")) } }
 }
 
-pub fn details(v: &PageRequest, page: &str) -> Markup {
+pub fn details(v: &PageRequest, page: &str) -> Html {
     html! { a.hush href=(v.to(page)) { (say!(v, "Details")) } }
 }
 
@@ -53,7 +53,7 @@ pub enum ReasonDetail {
 }
 
 /// A backup's card, and the reasons why it waits.
-pub fn backup(v: &PageRequest, b: &RunningView, reasons: ReasonDetail, action: Markup) -> Markup {
+pub fn backup(v: &PageRequest, b: &RunningView, reasons: ReasonDetail, action: Html) -> Html {
     let devices: BTreeSet<_> = b.sources.iter().flat_map(|s| s.devices.clone()).collect();
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
     let label = html! {
@@ -87,7 +87,7 @@ fn next_try(v: &PageRequest, at: &impl PointInTime) -> String {
     }
 }
 
-fn wait(v: &PageRequest, w: &WaitView, reasons: ReasonDetail) -> Markup {
+fn wait(v: &PageRequest, w: &WaitView, reasons: ReasonDetail) -> Html {
     if w.reason == "held" {
         return html! { p { (english_sentence(v, &w.why)) } };
     }
@@ -128,7 +128,7 @@ fn wait(v: &PageRequest, w: &WaitView, reasons: ReasonDetail) -> Markup {
     }
 }
 
-pub fn restore(v: &PageRequest, r: &RestoreView) -> Markup {
+pub fn restore(v: &PageRequest, r: &RestoreView) -> Html {
     let label = html! { (say!(v, "Restoring to ")) strong { (name(&r.to)) } };
     let total = (r.state == "running").then_some(r.total_bytes);
     let progress =
@@ -137,14 +137,14 @@ pub fn restore(v: &PageRequest, r: &RestoreView) -> Markup {
 }
 
 /// Says that a backup is a part of a long one.
-pub fn only_part(v: &PageRequest, source: &str, files: u64) -> Markup {
+pub fn only_part(v: &PageRequest, source: &str, files: u64) -> Html {
     let n = v.many(files, "file", "files");
     let text = say!(v, "is incomplete in this checkpoint, which is missing {n}.", n = n);
     callout(StatusColor::Warn, html! { p { strong { (name(source)) } " " (text) } })
 }
 
 /// A step outside a backup.
-pub fn step(v: &PageRequest, s: &StepView) -> Markup {
+pub fn step(v: &PageRequest, s: &StepView) -> Html {
     let doing = match s.kind.as_str() {
         "upload" | "stage" => say!(v, "Creating another copy"),
         "rebuild" => say!(v, "Replacing a damaged copy"),

@@ -63,7 +63,7 @@ pub fn parse_day(text: &str) -> Result<TermInput<u64>, Text> {
     }
     let wrong = |_| t!("a date, such as 2027-03-01");
     let day: jiff::civil::Date = text.parse().map_err(wrong)?;
-    let at = day.to_zoned(jiff::tz::TimeZone::UTC).map_err(wrong)?.timestamp().as_millisecond();
+    let at = day.to_zoned_datetime(jiff::tz::TimeZone::UTC).map_err(wrong)?.timestamp().as_millisecond();
     let at = u64::try_from(at).ok().filter(|t| *t > 0);
     at.map(|t| TermInput(Some(t))).ok_or_else(|| t!("a date after 1970-01-01"))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Timestamp, ToSpan, Zoned};
+use jiff::{Timestamp, ToSpan, ZonedDateTime};
 use zoneward_base::message::Text;
 use zoneward_zone::util::clock::now_ms;
 
@@ -23,12 +23,12 @@ const DAYS: [(&str, i32); 5] = [("today", 0), ("yesterday", 1), ("今天", 0), (
 const PARTS: [(&str, u32); 8] =
     [("am", 0), ("pm", 12), ("凌晨", 0), ("早上", 1), ("上午", 1), ("中午", 10), ("下午", 12), ("晚上", 17)];
 
-fn zoned(ms: u64, zone: &TimeZone) -> Zoned {
+fn zoned(ms: u64, zone: &TimeZone) -> ZonedDateTime {
     let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    at.unwrap_or(Timestamp::MAX).to_zoned(zone.clone())
+    at.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
 }
 
-fn shown(at: &Zoned) -> String {
+fn shown(at: &ZonedDateTime) -> String {
     at.timestamp().display_with_offset(at.offset()).to_string()
 }
 
@@ -87,7 +87,7 @@ fn plain(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, Text> {
         Err(_) => local(&text.replace("昨晚", "昨天晚上").replace("今晚", "今天晚上"), &now)?,
     };
     if at > now.timestamp() {
-        return Err(t!("{} is in the future", shown(&at.to_zoned(zone.clone()))));
+        return Err(t!("{} is in the future", shown(&at.to_zoned_datetime(zone.clone()))));
     }
     u64::try_from(at.as_millisecond()).map_err(|_| FORMS.into())
 }
@@ -135,20 +135,20 @@ fn seconds(text: &str) -> Result<u64, Text> {
 }
 
 /// A day, a time of today, or both. A day alone means its last second, or now.
-fn local(text: &str, now: &Zoned) -> Result<Timestamp, Text> {
+fn local(text: &str, now: &ZonedDateTime) -> Result<Timestamp, Text> {
     let (date, rest) = day(text, now.date()).ok_or(FORMS)?;
     let rest = rest.trim_start_matches([' ', ',', 't']).trim_start_matches("at ");
     let zone = now.time_zone();
     if rest.is_empty() {
         let date = date.ok_or(FORMS)?;
-        let end = date.tomorrow().and_then(|next| next.to_zoned(zone.clone())?.checked_sub(1.second()));
+        let end = date.tomorrow().and_then(|next| next.to_zoned_datetime(zone.clone())?.checked_sub(1.second()));
         return Ok(if date == now.date() { now.timestamp() } else { end.map_err(|_| FORMS)?.timestamp() });
     }
     let (days, time) = clock(rest).ok_or(FORMS)?;
     let civil = date.unwrap_or(now.date()).checked_add(i64::from(days).days()).map_err(|_| FORMS)?.to_datetime(time);
     let found = zone.to_ambiguous_timestamp(civil);
     let (first, second) = found.earlier().ok().zip(found.later().ok()).ok_or(FORMS)?;
-    let [one, other] = [first, second].map(|at| shown(&at.to_zoned(zone.clone())));
+    let [one, other] = [first, second].map(|at| shown(&at.to_zoned_datetime(zone.clone())));
     match found.offset() {
         AmbiguousOffset::Gap { .. } => Err(t!("this time was skipped by a clock change: write {one} or {other}")),
         AmbiguousOffset::Fold { .. } if second <= now.timestamp() => {

@@ -42,7 +42,7 @@ pub fn duration(seconds: f64) -> Text {
 /// A timestamp in local time: `2026-11-20 22:18:03`.
 pub fn local_time(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
-        Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        Ok(t) => t.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
         Err(_) => "?".into(),
     }
 }
@@ -50,7 +50,7 @@ pub fn local_time(ms: u64) -> String {
 /// A timestamp in local time, for file names: `2026-11-20_221803`.
 pub fn local_stamp(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
-        Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M%S").to_string(),
+        Ok(t) => t.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M%S").to_string(),
         Err(_) => "unknown".into(),
     }
 }

@@ -167,7 +167,7 @@ pub fn checkpoints(g: &GlobalArgs, out: Out, a: &CheckpointsArgs) -> Result<i32,
 
 /// A file's time in local time. Some are from before 1970.
 fn changed_at(secs: i64) -> String {
-    let time = jiff::Timestamp::from_second(secs).map(|t| t.to_zoned(jiff::tz::TimeZone::system()));
+    let time = jiff::Timestamp::from_second(secs).map(|t| t.to_zoned_datetime(jiff::tz::TimeZone::system()));
     time.map_or_else(|_| secs.to_string(), |t| t.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 

@@ -240,11 +240,12 @@ fn serve(
             Err(RecvTimeoutError::Disconnected) => return Err(ended(&io::Error::other(t!("its thread ended")))),
             Err(RecvTimeoutError::Timeout) if !stop.load(Ordering::Relaxed) => meanwhile(),
             Err(RecvTimeoutError::Timeout) => {
-                if let Err(e) = away.unmount() {
-                    // A program still uses the mount. Detaching frees the folder at once; the program gets errors when
-                    // this process ends.
-                    unmount(dir, UnmountFlags::DETACH).map_err(|_| ended(&e))?;
-                    out.warn("programs were still using the mount: their reads will now fail");
+                // Only root may do this. `away` detaches a mount that is in use, which frees the folder at once.
+                if let Err(refusal) = unmount(dir, UnmountFlags::empty()) {
+                    away.unmount().map_err(|e| ended(&e))?;
+                    if refusal == rustix::io::Errno::BUSY {
+                        out.warn("programs were still using the mount: their reads will now fail");
+                    }
                 }
                 break;
             }

@@ -245,7 +245,7 @@ mod tests {
             .iter()
             .map(|t| format!("ZWK1\n{}", lines(t).iter().map(|l| format!("{}\n", **l)).collect::<String>()));
         let typed: String = typed.collect();
-        let bare: String = lines(&texts[0]).iter().map(|l| format!("{}\r\n", &l[3..].to_lowercase())).collect();
+        let bare: String = lines(&texts[0]).iter().map(|l| format!("{}\r\n", l[3..].to_lowercase())).collect();
         for text in [scanned, wrapped, typed] {
             let read = read(&text, &words).unwrap();
             assert_eq!(read.public(), keys.public());

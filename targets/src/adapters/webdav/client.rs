@@ -411,23 +411,23 @@ fn read_listing(body: &[u8], folder: &str) -> Option<Vec<DavEntry>> {
             Event::Start(e) => {
                 text.clear();
                 match e.local_name().as_ref() {
-                    b"response" => (href, is_folder, len) = (String::new(), false, 0),
-                    b"collection" => is_folder = true,
+                    "response" => (href, is_folder, len) = (String::new(), false, 0),
+                    "collection" => is_folder = true,
                     _ => {}
                 }
             }
-            Event::Empty(e) if e.local_name().as_ref() == b"collection" => is_folder = true,
-            Event::Text(t) => text.push_str(&t.decode().ok()?),
-            Event::CData(t) => text.push_str(&t.decode().ok()?),
+            Event::Empty(e) if e.local_name().as_ref() == "collection" => is_folder = true,
+            Event::Text(t) => text.push_str(&t),
+            Event::CData(t) => text.push_str(&t),
             Event::GeneralRef(r) => text.push(match &*r {
-                b"amp" => '&',
+                "amp" => '&',
                 // Our own names need no others.
                 _ => return None,
             }),
             Event::End(e) => match e.local_name().as_ref() {
-                b"href" => text.trim().clone_into(&mut href),
-                b"getcontentlength" if !text.trim().is_empty() => len = text.trim().parse().ok()?,
-                b"response" => {
+                "href" => text.trim().clone_into(&mut href),
+                "getcontentlength" if !text.trim().is_empty() => len = text.trim().parse().ok()?,
+                "response" => {
                     if let Some(name) = name_in(&href, folder) {
                         out.push(DavEntry { name, folder: is_folder, len });
                         if out.len() > NAMES_MAX {
@@ -435,7 +435,7 @@ fn read_listing(body: &[u8], folder: &str) -> Option<Vec<DavEntry>> {
                         }
                     }
                 }
-                b"multistatus" => whole = true,
+                "multistatus" => whole = true,
                 _ => {}
             },
             Event::Eof => return whole.then_some(out),

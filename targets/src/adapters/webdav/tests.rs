@@ -201,7 +201,7 @@ fn a_file_that_nextcloud_got_only_in_part_is_sent_once_more() {
     dav.create(port);
     let left = refusals.clone();
     let server = Served::start(move |r| {
-        match r.method == "PUT" && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok() {
+        match r.method == "PUT" && left.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok() {
             true => answer(400, &[], r"<d:error><s:exception>Sabre\DAV\Exception\BadRequest</s:exception></d:error>"),
             false => r.pass_on(port),
         }

@@ -101,7 +101,7 @@ pub fn restore(
     let source = if request.delete { zone.state().source_ever(request.source) } else { None };
     let extra =
         source.map(|source| BucketListing::of(&objects, source, zone)).transpose().map_err(|e| e.of(request.path))?;
-    let aside = format!("{KEPT}{}-{:.6}/", jiff::Zoned::now().date(), RestoreId::random().to_string());
+    let aside = format!("{KEPT}{}-{:.6}/", jiff::ZonedDateTime::now().date(), RestoreId::random().to_string());
     let fingerprint_key = *zone.keys().fingerprint_key();
     let overwrite = request.overwrite;
     let report = Mutex::new(report);

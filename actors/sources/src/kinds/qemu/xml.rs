@@ -45,12 +45,14 @@ impl Element {
     }
 
     fn read(text: &str) -> Option<Self> {
-        let string = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let begun = |tag: BytesStart<'_>| {
-            let all = tag
-                .attributes()
-                .map(|a| a.ok().map(|a| (string(a.key.as_ref()), string(&a.value).replace('\'', "&apos;"))));
-            Some(Self { name: string(tag.name().as_ref()), attributes: all.collect::<Option<_>>()?, ..Self::default() })
+            let all =
+                tag.attributes().map(|a| a.ok().map(|a| (a.key.as_ref().to_owned(), a.value.replace('\'', "&apos;"))));
+            Some(Self {
+                name: tag.name().as_ref().to_owned(),
+                attributes: all.collect::<Option<_>>()?,
+                ..Self::default()
+            })
         };
         let mut reader = quick_xml::Reader::from_str(text);
         let mut open = vec![Self::default()];
@@ -62,9 +64,9 @@ impl Element {
                     let ended = open.pop()?;
                     open.last_mut()?.children.push(ended);
                 }
-                Event::Text(part) => open.last_mut()?.text += &string(&part),
-                Event::CData(part) => open.last_mut()?.text += &escape(string(&part)),
-                Event::GeneralRef(name) => open.last_mut()?.text += &format!("&{};", string(&name)),
+                Event::Text(part) => open.last_mut()?.text += &part,
+                Event::CData(part) => open.last_mut()?.text += &escape(&*part),
+                Event::GeneralRef(name) => open.last_mut()?.text += &format!("&{};", &*name),
                 Event::Eof => return open.first_mut()?.children.pop(),
                 _ => {}
             }

@@ -53,7 +53,7 @@ pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<CronTimes, Text> {
     let moments = CronTimes { line, zone, hourly: matches!(hours, "*" | "*/1" | "0-23") };
     // A line may be well formed and never match. 2000 is followed by years of every kind.
     let from = Timestamp::from_second(YEAR_2000_S).unwrap_or(Timestamp::UNIX_EPOCH);
-    match moments.next_shown(from.to_zoned(TimeZone::UTC).datetime()) {
+    match moments.next_shown(from.to_zoned_datetime(TimeZone::UTC).datetime()) {
         Some(_) => Ok(moments),
         None => Err(t!("it never runs: no month has such a day")),
     }

@@ -133,7 +133,7 @@ impl Zone {
             Command::RecoverQuorum { generation: 1, signature: signature(1) },
         ];
         let (checkpoints, checkpoint) = (vec![s::checkpoint(1)], s::checkpoint(9));
-        let signed = |act| Some(s::word(state, &key, act)).filter(|_| self.roll(2) == 0);
+        let signed = |act| (self.roll(2) == 0).then(|| s::word(state, &key, act));
         let owner = signed(OwnerAction::Forget { checkpoints: &checkpoints, now: true });
         all.extend([
             Command::Forget { checkpoints: checkpoints.clone(), now: true, owner },

@@ -37,7 +37,7 @@ impl AlertClock {
     /// Nine in the morning on the first Sunday of this month.
     pub fn first_sunday_ms(&self) -> Option<u64> {
         let now = jiff::Timestamp::from_millisecond(self.now_ms.try_into().ok()?).ok()?;
-        let day = now.to_zoned(self.time_zone.clone()).date().nth_weekday_of_month(1, Weekday::Sunday).ok()?;
-        day.at(9, 0, 0, 0).to_zoned(self.time_zone.clone()).ok()?.timestamp().as_millisecond().try_into().ok()
+        let day = now.to_zoned_datetime(self.time_zone.clone()).date().nth_weekday_of_month(1, Weekday::Sunday).ok()?;
+        day.at(9, 0, 0, 0).to_zoned_datetime(self.time_zone.clone()).ok()?.timestamp().as_millisecond().try_into().ok()
     }
 }

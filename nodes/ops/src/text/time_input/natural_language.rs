@@ -3,7 +3,7 @@
 use jiff::civil::Date;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 use zoneward_base::message::Text;
 
 use super::{FORMS, day, last_date, with_digits};
@@ -17,7 +17,7 @@ const LARGER_NUMBERS: [(&str, usize); 5] =
 const WEEKS: [(&str, i8); 4] = [("上上", 2), ("上", 1), ("本", 0), ("这", 0)];
 
 /// All that a text can mean, in plain forms, and the time zone of those.
-pub(super) fn readings(text: &str, now: &Zoned) -> Result<(Vec<String>, TimeZone), Text> {
+pub(super) fn readings(text: &str, now: &ZonedDateTime) -> Result<(Vec<String>, TimeZone), Text> {
     let here = now.time_zone();
     if let Some((span, clock)) = text.split_once(" ago") {
         let span = span_in_digits(span);

@@ -11,10 +11,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
-    Generation, INodeNo, InitFlags, KernelConfig, LockOwner, OpenAccMode, OpenFlags, RenameFlags, ReplyAttr,
-    ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen,
-    ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    AccessFlags, CopyFileRangeFlags, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
+    Generation, INodeNo, InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags,
+    ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
+    ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, SecurityContext, SetAttr, Whence, WriteFlags,
+    XattrFlags,
 };
 use parking_lot::Mutex;
 use zoneward_backup::repack::readers::ReaderLock;
@@ -244,7 +245,7 @@ impl Filesystem for Fs {
         });
     }
 
-    fn open(&self, _req: &Request, _ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _req: &Request, _ino: INodeNo, flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         if !matches!(flags.acc_mode(), OpenAccMode::O_RDONLY) {
             return reply.error(Errno::EROFS);
         }
@@ -293,16 +294,9 @@ impl Filesystem for Fs {
         }));
     }
 
-    fn lseek(&self, _req: &Request, ino: INodeNo, _fh: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
-        // From linux/fs.h; the kernel answers all other kinds itself.
-        const SEEK_DATA: i32 = 3;
-        const SEEK_HOLE: i32 = 4;
-        let Ok(offset) = u64::try_from(offset) else { return reply.error(Errno::EINVAL) };
-        if !matches!(whence, SEEK_DATA | SEEK_HOLE) {
-            return reply.error(Errno::EINVAL);
-        }
-        self.names(ino, None, move |view, teller| match view.seek(ino.0, offset, whence == SEEK_DATA) {
-            Ok(Some(at)) => reply.offset(i64::try_from(at).unwrap_or(i64::MAX)),
+    fn lseek(&self, _req: &Request, ino: INodeNo, _fh: FileHandle, offset: u64, whence: Whence, reply: ReplyLseek) {
+        self.names(ino, None, move |view, teller| match view.seek(ino.0, offset, whence == Whence::Data) {
+            Ok(Some(at)) => reply.offset(at),
             Ok(None) => reply.error(Errno::ENXIO),
             Err(e) => reply.error(errno(&e, teller)),
         });
@@ -328,7 +322,7 @@ impl Filesystem for Fs {
         self.names(ino, None, move |view, teller| {
             let mut put = |next: u64, n: &MountEntry| {
                 let name = OsStr::from_bytes(&n.name);
-                reply.add(INodeNo(n.node.ino), next, name, &keep(n.sure), &attr(&n.node), Generation(0))
+                reply.add(next, name, &keep(n.sure), &attr(&n.node), Generation(0))
             };
             match list(view, ino.0, offset, &mut put) {
                 Ok(()) => reply.ok(),
@@ -380,41 +374,37 @@ impl Filesystem for Fs {
 
     // The kernel refuses all that follows by itself, as the mount is read-only, unless somebody mounts it again.
 
-    fn setattr(
-        &self,
-        _req: &Request,
-        _ino: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        _size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
-        _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, _: INodeNo, _: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
         reply.error(Errno::EROFS);
     }
 
     fn mknod(
         &self,
-        _req: &Request,
-        _parent: INodeNo,
-        _name: &OsStr,
-        _mode: u32,
-        _umask: u32,
-        _rdev: u32,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: FileType,
+        _: Mode,
+        _: Mode,
+        _: u32,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         reply.error(Errno::EROFS);
     }
 
-    fn mkdir(&self, _req: &Request, _parent: INodeNo, _name: &OsStr, _mode: u32, _umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         reply.error(Errno::EROFS);
     }
 
@@ -426,18 +416,28 @@ impl Filesystem for Fs {
         reply.error(Errno::EROFS);
     }
 
-    fn symlink(&self, _req: &Request, _parent: INodeNo, _name: &OsStr, _target: &Path, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: &Path,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         reply.error(Errno::EROFS);
     }
 
     fn rename(
         &self,
-        _req: &Request,
-        _parent: INodeNo,
-        _name: &OsStr,
-        _newparent: INodeNo,
-        _newname: &OsStr,
-        _flags: RenameFlags,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: INodeNo,
+        _: &OsStr,
+        _: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         reply.error(Errno::EROFS);
@@ -449,12 +449,15 @@ impl Filesystem for Fs {
 
     fn create(
         &self,
-        _req: &Request,
-        _parent: INodeNo,
-        _name: &OsStr,
-        _mode: u32,
-        _umask: u32,
-        _flags: i32,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         reply.error(Errno::EROFS);
@@ -475,16 +478,7 @@ impl Filesystem for Fs {
         reply.error(Errno::EROFS);
     }
 
-    fn fallocate(
-        &self,
-        _req: &Request,
-        _ino: INodeNo,
-        _fh: FileHandle,
-        _offset: u64,
-        _length: u64,
-        _mode: i32,
-        reply: ReplyEmpty,
-    ) {
+    fn fallocate(&self, _: &Request, _: INodeNo, _: FileHandle, _: u64, _: u64, _: FallocateFlags, reply: ReplyEmpty) {
         reply.error(Errno::EROFS);
     }
 
@@ -499,19 +493,20 @@ impl Filesystem for Fs {
         _offset_out: u64,
         _len: u64,
         _flags: CopyFileRangeFlags,
-        reply: ReplyWrite,
+        reply: ReplyCopyFileRange,
     ) {
         reply.error(Errno::EROFS);
     }
 
     fn setxattr(
         &self,
-        _req: &Request,
-        _ino: INodeNo,
-        _name: &OsStr,
-        _value: &[u8],
-        _flags: i32,
-        _position: u32,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: &[u8],
+        _: XattrFlags,
+        _: u32,
+        _: bool,
         reply: ReplyEmpty,
     ) {
         reply.error(Errno::EROFS);

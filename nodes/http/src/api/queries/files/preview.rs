@@ -99,7 +99,7 @@ fn suggestion(node: &RunningNode, ask: &RestoreOrder) -> PathBuf {
     let person = first.ancestors().find(|folder| folder.parent() == Some(Path::new("/home")));
     let places = [person.map(Path::to_owned), std::env::var_os("HOME").map(PathBuf::from), Some("/var/tmp".into())];
     let now = jiff::Timestamp::from_millisecond(now_ms() as i64).unwrap_or_default();
-    let name = now.to_zoned(jiff::tz::TimeZone::system()).strftime("restored-%Y-%m-%d").to_string();
+    let name = now.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("restored-%Y-%m-%d").to_string();
     let free = |place: PathBuf| {
         let mut names = (1..1000).map(|n| place.join(if n == 1 { name.clone() } else { format!("{name}-{n}") }));
         let verdict = |to: PathBuf| match check_new(node, &RestoreOrder { to: to.clone(), ..ask.clone() }) {
