@@ -380,7 +380,7 @@ pub fn of_source(e: &ZoneError) -> Failure {
 
 /// A path as it is typed.
 fn named(path: &Path) -> String {
-    crate::i18n::next_commands::path(path.as_os_str().as_encoded_bytes())
+    crate::text::escape::typed_path(path.as_os_str().as_encoded_bytes())
 }
 
 /// A target's error.

@@ -4,29 +4,7 @@ use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::NextStep;
 
 use crate::errors::typed;
-use crate::text::units::show_path;
-
-pub fn path(bytes: &[u8]) -> String {
-    let text = path_text(bytes);
-    if text.as_bytes() == bytes {
-        return typed(&text);
-    }
-    // A shell turns these escapes back into the bytes.
-    let escaped = |b: &u8| match b {
-        b' '..=b'~' if !b"'\\".contains(b) => char::from(*b).to_string(),
-        _ => format!("\\{b:03o}"),
-    };
-    format!("$'{}'", bytes.iter().map(escaped).collect::<String>())
-}
-
-/// A path for a command, before it is quoted.
-pub fn path_text(bytes: &[u8]) -> String {
-    // Control characters cannot be typed and must not reach the terminal; all else is as it is.
-    match std::str::from_utf8(bytes) {
-        Ok(t) if show_path(bytes).replace("\\\\", "\\") == t => t.to_owned(),
-        _ => show_path(bytes),
-    }
-}
+pub use crate::text::escape::{path_text, typed_path as path};
 
 /// The commands, in order. Words in capitals are placeholders.
 pub fn commands(next: &NextStep) -> Vec<Text> {

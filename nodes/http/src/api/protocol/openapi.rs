@@ -158,7 +158,7 @@ fn make() -> Value {
     for item in doc["paths"].as_object_mut().into_iter().flat_map(|p| p.values_mut()) {
         for operation in item.as_object_mut().into_iter().flat_map(|i| i.values_mut()) {
             for answer in operation["responses"].as_object_mut().into_iter().flat_map(|r| r.values_mut()) {
-                if answer["description"] == "" {
+                if answer["description"].is_null() {
                     answer["description"] = "As it is now".into();
                 }
             }
