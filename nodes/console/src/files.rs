@@ -272,9 +272,9 @@ fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
             _ if a.moments => (say!(v, "Showing the latest saved state: the newest checkpoint, created {when}, plus \
                  the changes recorded since.")),
             _ if f.too_early => (say!(v, "No checkpoint is that old. Showing the oldest one, created {when}.")),
-            (true, _) => (say!(v, "Showing the checkpoint from {when}, plus deleted files from all earlier checkpoints.")),
+            (true, _) => (say!(v, "Showing the backup from {when}, plus deleted files from all earlier backups.")),
             (false, true) => (say!(v, "Showing the newest checkpoint, created {when}.")),
-            (false, false) => (say!(v, "Showing the checkpoint from {when}. There are newer ones.")),
+            (false, false) => (say!(v, "Showing the backup from {when}. There are newer ones.")),
         } }
     }
 }

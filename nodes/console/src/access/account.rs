@@ -66,7 +66,7 @@ pub fn new_password_fields(v: &PageRequest, fault: Option<&PersonFault>) -> Html
         _ => None,
     };
     let differs = (fault == Some(&PersonFault::Differs)).then(|| html! { (say!(v, "The passwords do not match.")) });
-    let hint = say!(v, "At least {least} characters. Five random words work well. Do not reuse the zone's passphrase.");
+    let hint = say!(v, "At least {least} characters. Five random words work well. Do not reuse the backup passphrase.");
     html! {
         (Field::new("password", say!(v, "New password")).hint(hint).fault(weak.map(|text| html! { (text) })).new_password())
         (Field::new("again", say!(v, "Enter it again")).fault(differs).new_password())

@@ -98,7 +98,14 @@ fn the_advice_on_a_certificate_that_is_its_own_authority_makes_one_that_works() 
     let (cert, key) = (b.path("cert.pem"), b.path("key.pem"));
     let server = listen(move |stream| {
         let (cert, key) = (CertificateDer::from_pem_file(&cert).unwrap(), PrivateKeyDer::from_pem_file(&key).unwrap());
-        let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![cert], key).unwrap();
+        let config =
+            rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        let config = config
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![cert], key)
+            .unwrap();
         let mut tls = rustls::StreamOwned::new(rustls::ServerConnection::new(Arc::new(config)).unwrap(), stream);
         let _ = write!(tls, "HTTP/1.1 204 X\r\n\r\n").and_then(|()| tls.flush());
         let _ = std::io::copy(&mut tls, &mut std::io::sink());
