@@ -273,7 +273,7 @@ fn heading(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
                  the changes recorded since.")),
             _ if f.too_early => (say!(v, "No checkpoint is that old. Showing the oldest one, created {when}.")),
             (true, _) => (say!(v, "Showing the backup from {when}, plus deleted files from all earlier backups.")),
-            (false, true) => (say!(v, "Showing the newest checkpoint, created {when}.")),
+            (false, true) => (say!(v, "Newest backup: {when}.")),
             (false, false) => (say!(v, "Showing the backup from {when}. There are newer ones.")),
         } }
     }

@@ -72,7 +72,7 @@ fn page(v: &PageRequest, o: &OverviewView) -> Page {
     let title = v.shown(sentences::headline(o.headline));
     let second = html! {
         (reason(v, o)) (gap(v))
-        a.nowrap href=(v.to("safety")) { (say!(v, "Safety rating {level} of 7 (1 is best)")) }
+        a href=(v.to("safety")) { (say!(v, "Safety rating {level} of 7 (1 is best)")) }
     };
     let body = html! {
         (verdict(v, o.headline, second, action(v, o)))

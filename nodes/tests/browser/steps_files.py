@@ -228,6 +228,7 @@ def test_35_a_wrong_byte_lowers_the_level_until_the_zone_has_repaired_it(zone: Z
     office = zone.other_disk() / "office"
     nas = zone.start()
     nas.run("target", "add", office, "--name", "office", "--domain", "office")
+    (nas.home / "recovery-kit.html").unlink()
     photo = zone.write("Photos/lake.jpg", 6 << 20)
     nas.run("backup", photo.parent, "--copies", "2")
     nas.sign_in(browser)

@@ -128,15 +128,15 @@ def test_a_killed_backup_goes_on(zone: Zone, browser: Browser) -> None:
     nas.sign_in(browser, f"activity/{begun}")
     wait("half of the backup", lambda: percent(browser) >= 50)
     nas.kill()
-    browser.see("This node is not responding")
+    browser.see("This computer is not responding")
     start()
     nas.up()
-    browser.see_no("This node is not responding")
+    browser.see_no("This computer is not responding")
     browser.see("Backing up films")
     within(16, 20, "a killed backup goes on")
     zone.slow(None)
     browser.see("This backup is complete", "h1")
-    browser.see_no("This node is not responding")
+    browser.see_no("This computer is not responding")
     if [c["id"] for c in nas.api("checkpoints")["items"]] != [begun]:
         raise Failed("another checkpoint was begun")
 
@@ -297,7 +297,7 @@ def test_one_button_pauses_a_backup(zone: Zone, browser: Browser) -> None:
     browser.press("Pause transfers for 3 hours", "#running")
     browser.see("resume automatically", "#running")
     browser.see("Waiting to back up", "#running")
-    assert list(looks.faults(browser, short=True)) == []
+    assert not (faults := list(looks.faults(browser, short=True))), faults
     nas.run("schedule", "limit", "--clear")
     browser.press("Activity")
     browser.see("A backup is waiting", "h1")

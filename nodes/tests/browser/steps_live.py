@@ -54,11 +54,11 @@ def test_a_page_says_when_its_device_is_silent_and_goes_on_afterwards(zone: Zone
     nas.sign_in(browser, "browsers")
     browser.fill("New password", "half typed")
     nas.kill()
-    browser.see("This node is not responding")
+    browser.see("This computer is not responding")
     nas.up()
     sign_in_elsewhere(nas)
     browser.see("2 browsers are signed in")
-    browser.see_no("This node is not responding")
+    browser.see_no("This computer is not responding")
     assert browser.value("New password") == "half typed"
 
 

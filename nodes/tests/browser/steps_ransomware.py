@@ -80,6 +80,9 @@ def test_on_the_living_device_two_buttons_undo_it(zone: Zone, browser: Browser) 
     browser.see("The last known good state is", "#heading")
     browser.see(re.compile(r"1 file could not be checked.*unknown\.jpg", re.DOTALL))
     see_photo(browser, ".ruined img", landscape(0))
+    # While it is there, the undo is incomplete and the alarm stays.
+    (papers.folder / "holiday/unknown.jpg").unlink()
+    del papers.good["holiday/unknown.jpg"]
     day.use(browser, "Undo the damage")
     day.see(browser, "11 good files were restored")
     assert content(papers.folder) == papers.good
@@ -110,7 +113,7 @@ def test_after_a_wipe_the_assistant_asks_and_undoes_it(zone: Zone, browser: Brow
     day.use(browser, "I have lost all")
     day.use(browser, "They are in another folder")
     day.see(browser, "Enter the 24 recovery words")
-    day.use(browser, "Folder or login code", str(zone.target))
+    day.use(browser, "Folder or credentials code", str(zone.target))
     day.use(browser, "The 24 recovery words", " ".join(words))
     day.use(browser, "Find my backups")
     day.see(browser, "Found your backups")

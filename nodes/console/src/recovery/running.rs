@@ -81,7 +81,7 @@ pub fn sources(v: &PageRequest, r: &RecoveryStatus) -> Html {
                         }
                     }
                 }
-                td.nowrap { (standing(v, source, r.ended.is_some())) }
+                td { (standing(v, source, r.ended.is_some())) }
             }
         } } }
         @if others > 0 { p.hush { (say!(v, "and {others} more")) } }

@@ -75,7 +75,7 @@ fn tables_are_chinese_on_a_terminal_only() {
         let for_script = piped(&b, &format!("--quiet --lang zh {line}"));
         assert!(!has_chinese(&for_script), "{line}: {for_script}");
     }
-    assert!(shown(&b, 0, "retention show").contains("最近 5 个，每日 7 个"));
+    assert!(shown(&b, 0, "retention show").contains("最近 5 个、每日 7 个"));
     assert!(piped(&b, "versions src").starts_with("checkpoints   changed "));
 
     let versions = shown(&b, 0, "versions src/照片");

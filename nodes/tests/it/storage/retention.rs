@@ -265,7 +265,7 @@ fn the_advice_of_a_full_target_frees_space_today() {
     });
     let said = text(&full.unwrap());
     b.expect(0, &["forget", "1", "2", "--apply"]);
-    follow(&b, &said, "irreversibly: ");
+    follow(&b, &said, "half of the checkpoints: ");
     follow(&b, &said, "then ");
     b.expect(0, &["backup", "src"]);
     b.restores("out", &[]);
