@@ -87,7 +87,7 @@ pub fn walk(client: &dyn Membership, steps: &[MemberChange]) -> Result<(), Failu
 
 pub fn stuck(node: &str) -> Failure {
     Failure::new(table::TOO_FEW_VOTERS, t!("without {node}, too few voting nodes are reachable"))
-        .why("the remaining nodes would have no quorum; nothing was changed")
+        .why("the remaining nodes would have no quorum (majority); nothing was changed")
         .help(
             "start the other nodes first (zoneward node ls), or remove those that will not return. If more than half \
              of the voting nodes are permanently lost: zoneward zone recover-quorum",
