@@ -186,7 +186,7 @@ fn facts(v: &PageRequest, r: &RestoreView) -> Html {
             dt { (say!(v, "Selection")) } dd { (paths(v, &r.paths)) }
             @if let Some(at) = r.taken.iter().filter(|taken| taken.moment).map(|taken| &taken.at).max() {
                 dt { (say!(v, "From recovery point")) } dd { (zoneward_ops::i18n::capital(&v.second(at))) }
-            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From checkpoint")) } dd { (v.moment(started)) } }
+            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From backup")) } dd { (v.moment(started)) } }
             dt { (say!(v, "Requested")) } dd { (v.moment(&r.asked)) }
             @if let Some(ended) = &r.ended { dt { (say!(v, "Ended")) } dd { (v.moment(ended)) } }
         } }

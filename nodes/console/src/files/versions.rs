@@ -80,7 +80,7 @@ fn list(v: &PageRequest, f: &VersionsView, taken: usize) -> Html {
             table.versions {
                 thead { tr {
                     th scope="col" { (say!(v, "Last modified")) }
-                    th.wide scope="col" { (say!(v, "In checkpoints")) }
+                    th.wide scope="col" { (say!(v, "In backups")) }
                     th.wide scope="col" { (say!(v, "Size")) }
                     td {}
                 } }
@@ -117,7 +117,7 @@ fn row(v: &PageRequest, f: &VersionsView, version: &VersionView) -> Html {
                 @if version.hindrance.is_none() { @if let Some(picture) = super::grid::thumbnail(v, file, &on(version)) { (picture) } }
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) }
-                span.hush.narrow { (say!(v, "In checkpoints: ")) (span) }
+                span.hush.narrow { (say!(v, "In backups: ")) (span) }
                 span.hush.narrow { (kept(v, f, version)) }
                 (earlier(v, f, version))
                 @if version.suspect { div { (state(StatusColor::Warn, say!(v, "Newer than the last known good state"))) } }
