@@ -2,7 +2,7 @@
 """Ruins a seeded folder in seven ways while good work goes on, and counts what `zoneward undo` gives back.
 
 Then real programs make everyday mass changes, which must raise no alarm of ruin. At last the commands of the page "After
-ransomware" are typed. Needs root, faketime, exiftool, lame, flac, logrotate, git,
+ransomware" are typed. Needs root, libfaketime, exiftool, lame, flac, logrotate, git,
 git-crypt, git-annex, age, GnuPG, PyKeePass, ffmpeg and openssl.
 """
 
@@ -34,8 +34,10 @@ PATTERNS: dict[str, tuple[Harm, list[int]]] = {
     "2 % a day for two weeks": (files.in_place, [2] * 14),
 }
 # A zone believes a later date only after a restart of its computer.
+# The program `faketime` fails if an earlier process with its id has left a semaphore. Its library does not.
 ON_DAY = """mount --bind boot-id /proc/sys/kernel/random/boot_id
-FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1 exec faketime -m -f "+$0d" sh -ec "$1"
+export LD_PRELOAD='/usr/$LIB/faketime/libfaketimeMT.so.1' FAKETIME="+$0d"
+FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1 exec sh -ec "$1"
 """
 
 

@@ -87,7 +87,7 @@ scripted! {
     rclone_to_share in "drives" with "smbd smbclient setfacl bsdtar rclone apache2" after "serve_drive" {
         a_restore_is_served_by_a_share_and_has_no_1970,
     }
-    smb_wakings in "wakings" with "smbd smbpasswd faketime" after "kind=smb" {
+    smb_wakings in "wakings" with "smbd smbpasswd" after "kind=smb" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,
         a_file_that_always_changes_is_never_stitched_and_becomes_an_issue,
         a_full_home_keeps_what_fits,
@@ -95,7 +95,7 @@ scripted! {
         a_container_is_read_again_and_never_resumed,
         a_usual_profile_ends_with_0_and_old_patterns_are_an_issue,
     }
-    sftp_wakings in "wakings" with "sshd ssh ssh-keygen setpriv faketime" after "kind=sftp" {
+    sftp_wakings in "wakings" with "sshd ssh ssh-keygen setpriv" after "kind=sftp" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,
         a_container_is_read_again_and_never_resumed,
         a_resumed_file_that_may_be_a_container_is_named,
@@ -120,7 +120,7 @@ scripted! {
         each_series_of_borg_is_kept,
         no_date_gets_the_files_of_another_while_rsnapshot_runs,
     }
-    recipe in "recipes" with "restic rclone garage mbsync dovecot wg wireguard-go faketime" after "true" {
+    recipe in "recipes" with "restic rclone garage mbsync dovecot wg wireguard-go" after "true" {
         a_whole_windows_through_restic,
         the_photos_of_a_phone,
         mail,

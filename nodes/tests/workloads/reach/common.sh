@@ -16,6 +16,8 @@ block() { awk -v words="$2" '/^```/ { if (open && index(all, words)) { printf "%
 follow() { local lines; lines=$(block "$1" "$2" | sed "s/sudo //; ${3:-}"); eval "$lines"; }
 
 add_own() { mkdir own; echo own >own/file; zoneward -q source add own; }
+# days_later DAYS COMMAND…: the program `faketime` fails if an earlier process with its id has left a semaphore.
+days_later() { LD_PRELOAD="/usr/\$LIB/faketime/libfaketime.so.1" FAKETIME="+$1d" "${@:2}"; }
 noise() { head -c "$1" /dev/urandom; }
 status() { zoneward --json status | jq -e "$1" >/dev/null; }
 has_trouble() { status ".troubles | any(.kind == \"$1\" and .severity != \"info\")"; }

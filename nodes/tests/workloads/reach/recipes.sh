@@ -21,21 +21,21 @@ the_photos_of_a_phone() {
     mkdir -p srv/phones/ann; noise 1M >srv/phones/ann/1.jpg
     follow recipes.md 'source add /srv/phones' "$local_paths"
     # later DAYS OPTION…: a backup so many days from now.
-    later() { faketime -f "+$1d" zoneward -q backup "${@:2}"; }
-    is_unfed() { faketime -f "+$1d" zoneward --json status | jq -e '.troubles | any(.kind == "source-unfed")' >/dev/null; }
+    later() { days_later "$1" zoneward -q backup "${@:2}"; }
+    is_unfed() { days_later "$1" zoneward --json status | jq -e '.troubles | any(.kind == "source-unfed")' >/dev/null; }
     export NO_FAKE_STAT=1 DONT_FAKE_MONOTONIC=1
     zoneward -q backup
     later 6; not is_unfed 6
     # Neither an excluded file, a deletion, a new folder nor a full backup is news.
     echo half >srv/phones/ann/2.jpg.part; mkdir srv/phones/ann/new
     later 8 --full; is_unfed 8
-    faketime -f +8d zoneward -q forget --keep-last 1 --apply --now
+    days_later 8 zoneward -q forget --keep-last 1 --apply --now
     later 9; is_unfed 9
     # An old photo that comes now is.
     mv srv/phones/ann/2.jpg{.part,}; touch -d 2001-01-01 srv/phones/ann/2.jpg
     later 10; not is_unfed 10
     later 18; is_unfed 18
-    faketime -f +18d zoneward -q source set "$PWD/srv/phones/ann" --expect-every never
+    days_later 18 zoneward -q source set "$PWD/srv/phones/ann" --expect-every never
     not is_unfed 18
 }
 

@@ -162,7 +162,7 @@ a_container_is_read_again_and_never_resumed() {
     relay
     says 0 '0 new, 0 changed, 0 deleted' backup
     not holds Documents/vault.hc
-    faketime -f +8d zoneward -q backup
+    days_later 8 zoneward -q backup
     is_equal
 }
 
