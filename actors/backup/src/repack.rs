@@ -16,12 +16,13 @@ pub mod readers;
 pub mod rewrite;
 mod runs;
 pub mod small;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use zoneward_model::planning::offline_backup::held_chains;
-use zoneward_model::records::{Checkpoint, CheckpointState, RawSector, State};
+use zoneward_model::records::{Checkpoint, CheckpointState, State};
 use zoneward_model::retention::redundancy::ChainCopies;
 use zoneward_model::retention::retention_policy;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
@@ -38,6 +39,7 @@ use zoneward_zone::storage::copy_reader::SectorOpener;
 use self::awaited_copies::UnavailableTargets;
 use self::choice::choose_sectors;
 use self::runs::{LayerRun, LayerRuns};
+pub use self::usage::SectorUsage;
 use crate::copies::first_target::lacks_target;
 
 /// Percent of the kept bytes that a prune leaves dead, by default.
@@ -53,33 +55,6 @@ fn prunes_by_itself(state: &State) -> bool {
 /// The limit of an automatic prune. Unless the zone is configured to prune, it only merges.
 pub fn own_max_waste(state: &State) -> u8 {
     if prunes_by_itself(state) { MAX_WASTE } else { MERGE_WASTE }
-}
-
-/// The overhead of every sector, in tar bytes: its index and its end.
-const CLOSING: u64 = 8 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SectorUsage {
-    pub sector: SectorId,
-    /// Bytes of the raw sector.
-    pub bytes: u64,
-    /// An estimate of how many of them are dead.
-    pub dead: u64,
-}
-
-impl SectorUsage {
-    /// For a sector of which `used` tar bytes are alive.
-    fn of(sector: &RawSector, used: u64) -> Self {
-        // The closing bytes of a sector count as dead only if all its content is.
-        let live_tar_len = if used == 0 { 0 } else { (used + CLOSING).min(sector.tar_len) };
-        let dead_tar_len = sector.tar_len - live_tar_len;
-        let dead = u128::from(sector.raw_len) * u128::from(dead_tar_len) / u128::from(sector.tar_len.max(1));
-        Self { sector: sector.id, bytes: sector.raw_len, dead: u64::try_from(dead).unwrap_or(sector.raw_len) }
-    }
-
-    fn live(&self) -> u64 {
-        self.bytes - self.dead
-    }
 }
 
 #[derive(Clone, Debug, Default)]
