@@ -197,6 +197,11 @@ pub enum CliCommand {
     Retention(RetentionCommand),
     /// Free the space that no checkpoint needs any more. Changes nothing without --apply
     Prune(PruneArgs),
+    /// Show what takes the space: each source's stored size, growth and cost, or the largest folders and files
+    Stats {
+        /// Show the largest folders and files below this path, including deleted ones
+        path: Option<PathBuf>,
+    },
     /// Add or remove tags on checkpoints. The retention policy can keep checkpoints by tag
     Tag(TagArgs),
     /// Show how safe the backups are, why, and what to do next

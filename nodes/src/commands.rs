@@ -245,6 +245,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Ls(a) => crate::commands::reading::browse::ls(g, out, &a),
         CliCommand::Find(a) => crate::commands::reading::browse::find(g, out, &a),
         CliCommand::Versions(a) => crate::commands::reading::browse::versions(g, out, &a),
+        CliCommand::Stats { path } => crate::commands::reading::browse::stats(g, out, path.as_deref()),
         CliCommand::Diff(a) => crate::commands::reading::browse::diff(g, out, &a),
         CliCommand::Cat(a) => crate::commands::reading::browse::cat(g, &a),
         CliCommand::Restore(a) => crate::commands::reading::restore::restore(g, out, &a),

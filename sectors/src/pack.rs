@@ -38,7 +38,7 @@ mod work;
 pub use disk::is_zero;
 pub use image::CloneUse;
 pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts, IndexSystem};
-pub use repack::{LiveContent, Overlaps};
+pub use repack::{LiveContent, LiveStretch, Overlaps};
 pub use tracking::BlockHashMode;
 pub use unreadable_xattrs::OmittedAttributes;
 

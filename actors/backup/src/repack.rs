@@ -16,6 +16,7 @@ pub mod readers;
 pub mod rewrite;
 mod runs;
 pub mod small;
+pub mod stats;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};

@@ -8,6 +8,7 @@
 //! the next listing corrects a lost update, and free space is always read from the disk.
 
 mod eviction;
+mod stats;
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -22,6 +23,7 @@ use zoneward_sectors::ids::{SourceId, TargetId};
 use zoneward_sectors::system::free_space::{self, DiskSpace};
 
 pub use self::eviction::{TrimEffort, sweep_indexes, trim};
+pub use self::stats::{load_stats, store_stats, sweep_stats};
 use crate::home::{HomeFile, StateDir, files, is_being_wiped};
 use crate::util::log::dropped;
 

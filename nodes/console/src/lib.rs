@@ -18,7 +18,7 @@
 //! | `files` + `restores` | finding and restoring files. They share the parts that list paths and put them back |
 //! | `plain_language`, `to_do`, `pause` | problems in plain words, and the buttons that repair them |
 //! | `jobs`, `checks`, `activity` | work that runs or has run |
-//! | `home`, `safety`, `setup` | how the zone does, and its settings |
+//! | `home`, `safety`, `stats`, `setup` | how the zone does, what takes its space, and its settings |
 //! | `language`, `live`, `access::login`, `access::audit_log`, `middleware` | the way of a request to its handler, and who did what |
 //! | `access::account`, `access::browsers`, `access::people`, `access::phones` | managing sign-ins |
 //! | `recovery`, `assistant` | the pages that are also served without a daemon |
@@ -50,6 +50,7 @@ mod recovery;
 mod restores;
 mod safety;
 mod setup;
+mod stats;
 #[cfg(test)]
 mod tests;
 mod to_do;
@@ -100,6 +101,7 @@ fn configure(config: &mut ServiceConfig) {
         ))
         .configure(crate::access::people::configure);
     setup::configure(config);
+    config.service(stats::show);
     config.service((alarm::show, alarm::archive, alarm::that_was_me));
     config.service((moments::show, jobs::begin, jobs::show, jobs::stop));
     config.service((
@@ -151,6 +153,7 @@ fn examples() -> Vec<Example> {
         crate::widgets::failures::examples(),
         crate::access::login::examples(),
         setup::examples(),
+        stats::examples(),
         files::examples(),
         moments::examples(),
         jobs::examples(),

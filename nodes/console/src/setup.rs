@@ -45,6 +45,7 @@ pub fn configure(config: &mut ServiceConfig) {
         notifications::ask,
         notifications::add,
         notifications::test,
+        notifications::set_report,
         notifications::remove,
     ));
     // `new` and `picture` come before the ids, which would match them too.
@@ -123,6 +124,7 @@ fn page(v: &PageRequest, setup: &Setup) -> Page {
             h2 { (say!(v, "Backup maintenance")) }
             ul.choices {
                 (choice(&v.to("rules"), say!(v, "Retention policy"), retention::summary(v, setup.rules.as_ref())))
+                (choice(&v.to("stats"), say!(v, "Storage use"), say!(v, "See which sources and folders take the space")))
                 (choice(&v.to("notices"), say!(v, "Alerts"), say!(v, "Set up alerts by email or push notification")))
                 (choice(&v.to("checks"), say!(v, "Checks"), say!(v, "Verify that your backups can be read")))
                 (choice(&v.to("speed"), say!(v, "Speed limit"), speed::summary(v, &setup.limits)))

@@ -20,6 +20,7 @@
 //! | [`zone::feature_level`] | whether all devices understand a feature level, and raising the zone to it |
 //! | [`moments`] | the moment that a request took, and the times that are covered |
 //! | [`paths::patterns`], [`paths::source_paths`], [`paths::stored_names`] | typed patterns and paths: the sources that they mean, and their names in a backup |
+//! | [`stats`] | the space, growth and cost of each source, and the largest paths |
 //! | [`restore`], [`workloads`] | restores of files; restores, starts and drills of databases and machines |
 //! | [`health::alarms`] | the warning of suspect files, and the undo of their corruption |
 //! | [`health::check`] | recording what a check has found |
@@ -61,6 +62,7 @@ pub mod restore;
 pub mod retention;
 pub mod schedules;
 pub mod sources;
+pub mod stats;
 pub mod targets;
 pub mod text;
 pub mod workloads;

@@ -27,6 +27,14 @@ pub enum NotifyCommand {
         /// Name of the channel
         name: String,
     },
+    /// Send a channel a report of each night, with each source's changes, stored size, growth and cost
+    Report {
+        /// Name of the channel
+        name: String,
+        /// Stop sending the report
+        #[arg(long)]
+        off: bool,
+    },
     /// Send a test notification from this node, and show the responses
     Test {
         /// Name of a channel [default: all]
@@ -98,6 +106,9 @@ pub struct ChannelArgs {
     /// Add the channel without testing it, for example while its server is down
     #[arg(long)]
     pub no_test: bool,
+    /// Also send a report of each night, with each source's changes, stored size, growth and cost
+    #[arg(long)]
+    pub report: bool,
 }
 
 #[derive(Debug, Args)]

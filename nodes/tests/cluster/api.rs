@@ -18,6 +18,7 @@ mod restores;
 mod schedules;
 mod schema;
 mod setup;
+mod stats;
 mod troubles;
 mod waiting;
 mod weekly;

@@ -3,6 +3,7 @@
 mod channels;
 mod chats;
 mod refusals;
+mod reports;
 pub(crate) mod servers;
 mod silent_accounts;
 

@@ -66,6 +66,7 @@ mod storage {
     pub(crate) mod retention;
     pub(crate) mod rotating_disks;
     pub(crate) mod same_disk;
+    pub(crate) mod stats;
     pub(crate) mod stored_faults;
     pub(crate) mod system_data;
     pub(crate) mod target_server;

@@ -10,7 +10,7 @@
 
 mod live_bytes;
 
-pub use live_bytes::{LiveContent, Overlaps};
+pub use live_bytes::{LiveContent, LiveStretch, Overlaps};
 
 use std::collections::{HashMap, HashSet};
 use std::io;

@@ -6,10 +6,12 @@
 //! no sector has any while some such layer does not list its sectors.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
-use zoneward_model::records::State;
+use zoneward_model::records::{LayerPart, RawSector, State};
 use zoneward_model::retention::retention_policy;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
+use zoneward_sectors::format::frames::padme;
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId};
 use zoneward_sectors::pack::LiveContent;
 use zoneward_zone::errors::ZoneError;
@@ -17,7 +19,11 @@ use zoneward_zone::storage::archived;
 
 use super::awaited_copies::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
+use super::usage::{FrameWeights, is_mixed, member, scaled};
 use super::{PrunePreview, RepackView, SectorUsage, needs_any, small, staying};
+
+/// The stored bytes of a new sector's index and seek table, about.
+const NEW_SECTOR_OVERHEAD: u64 = 1 << 10;
 
 /// Measures the sectors that these runs need, and chooses the ones to empty.
 pub(super) fn choose_sectors(
@@ -36,14 +42,14 @@ pub(super) fn choose_sectors(
 
     let mut alive = LiveContent::default();
     let mut listed = BTreeMap::new();
+    let mut line_counts = Vec::new();
     for run in &free_runs {
-        count_run(view, run, &mut alive, &mut listed)?;
+        line_counts.push(count_run(view, run, &mut alive, &mut listed)?);
     }
-    // A prune writes no headers for entries without content. So where a line is gone, counting them could hide dead
-    // content.
-    listed.retain(|id, of_sector| state.sectors.get(id).is_some_and(|sector| sector.entries == of_sector.lines));
-    let live_bytes = live_bytes(view, runs, &mut alive, &listed);
-    let measured = CatalogUsage { view, free_runs, fixed_sectors, all_known, listed, live_bytes };
+    keep_complete(&mut listed, state);
+    let live = live_ranges(view, runs, &mut alive, &listed);
+    let weights = FrameWeights::default();
+    let mut measured = CatalogUsage { view, free_runs, fixed_sectors, line_counts, all_known, live, weights };
 
     let over = retention_policy::over(state).len();
     let mut outlook = PrunePreview {
@@ -65,6 +71,7 @@ pub(super) fn choose_sectors(
         }
         measured.add_followers(&mut outlook, &billed, max_waste);
     }
+    measured.predict_freed(&mut outlook);
     outlook.overlaps = alive.overlaps(outlook.leave.iter().map(|id| (view.opener.table().number(*id), *id)).collect());
     Ok(outlook)
 }
@@ -74,25 +81,53 @@ pub(super) fn choose_sectors(
 pub(super) struct ListedLines {
     lines: u64,
     /// The tar header bytes of those entries that have no content.
-    headers: u64,
+    pub headers: u64,
+}
+
+/// Drops the sectors of which a line is gone. A prune writes no headers for entries without content, so counting them
+/// there could hide dead content.
+pub(super) fn keep_complete(listed: &mut BTreeMap<SectorId, ListedLines>, state: &State) {
+    listed.retain(|id, of_sector| state.sectors.get(id).is_some_and(|sector| sector.entries == of_sector.lines));
+}
+
+pub(super) fn parts_of<'a>(state: &'a State, run: &'a LayerRun) -> impl Iterator<Item = &'a LayerPart> {
+    run.layers.iter().filter_map(|id| state.layers.get(id)).flat_map(|layer| &layer.parts)
 }
 
 /// Adds the entries of a run to `alive`. Those of a run of one layer also go into `listed`, under the sector that holds
-/// their catalog part.
+/// their catalog part. Returns the number of its lines.
 pub(super) fn count_run(
     view: &RepackView,
     run: &LayerRun,
     alive: &mut LiveContent,
     listed: &mut BTreeMap<SectorId, ListedLines>,
-) -> Result<(), ZoneError> {
+) -> Result<u64, ZoneError> {
+    count_lines(view, run, alive, listed, |_| 0)
+}
+
+/// Like [`count_run`], with an owner for the content of each line.
+pub(super) fn count_lines(
+    view: &RepackView,
+    run: &LayerRun,
+    alive: &mut LiveContent,
+    listed: &mut BTreeMap<SectorId, ListedLines>,
+    mut owner_of: impl FnMut(&CatalogLine) -> u32,
+) -> Result<u64, ZoneError> {
     let prefix = view.prefix(run.source);
     let first_layer = run.layers.first().and_then(|id| view.state.layers.get(id));
     let parts = first_layer.map(|layer| layer.parts.as_slice()).unwrap_or_default();
     let mut sector_of_each_line = parts.iter().flat_map(|part| std::iter::repeat_n(part.sector, part.entries as usize));
     let mut of_run: BTreeMap<SectorId, ListedLines> = BTreeMap::new();
+    let mut lines = 0;
     for line in view.lines(run)? {
-        let headers = match line? {
-            CatalogLine::Entry(entry) => alive.add_entry(&prefix, &entry).map_err(CatalogError::Io)?,
+        let line = line?;
+        lines += 1;
+        let owner = owner_of(&line);
+        let headers = match line {
+            CatalogLine::Entry(entry) => {
+                alive.set_owner(owner);
+                alive.add_entry(&prefix, &entry).map_err(CatalogError::Io)?
+            }
             CatalogLine::Gone(_) => 0,
         };
         if let Some(sector) = sector_of_each_line.next() {
@@ -112,23 +147,39 @@ pub(super) fn count_run(
             of_sector.headers += more.headers;
         }
     }
-    Ok(())
+    Ok(lines)
 }
 
-/// The live tar bytes of each sector, by its number: content, the headers in `listed`, and the catalog parts of `runs`.
-fn live_bytes(
+/// What is alive in one sector.
+#[derive(Default)]
+struct LiveRanges {
+    content: Vec<Range<u64>>,
+    parts: Vec<LayerPart>,
+    /// The tar bytes of the headers that [`ListedLines`] counts. Their places are unknown.
+    headers: u64,
+}
+
+fn live_ranges(
     view: &RepackView,
     runs: &LayerRuns,
     alive: &mut LiveContent,
     listed: &BTreeMap<SectorId, ListedLines>,
-) -> HashMap<u32, u64> {
-    let mut live = alive.bytes();
+) -> HashMap<SectorId, LiveRanges> {
+    let mut live: HashMap<SectorId, LiveRanges> = HashMap::new();
+    alive.each_stretch(|stretch| {
+        let Some(sector) = view.opener.table().id(stretch.sector) else { return };
+        let content = &mut live.entry(sector).or_default().content;
+        match content.last_mut() {
+            Some(last) if last.end >= stretch.tar.start => last.end = last.end.max(stretch.tar.end),
+            _ => content.push(stretch.tar),
+        }
+    });
     for (sector, of_sector) in listed {
-        *live.entry(view.opener.table().number(*sector)).or_default() += of_sector.headers;
+        live.entry(*sector).or_default().headers = of_sector.headers;
     }
     let layers: BTreeSet<LayerId> = runs.runs.iter().flat_map(|run| run.layers.iter().copied()).collect();
     for part in layers.iter().filter_map(|id| view.state.layers.get(id)).flat_map(|layer| &layer.parts) {
-        *live.entry(view.opener.table().number(part.sector)).or_default() += part.length + LiveContent::AROUND;
+        live.entry(part.sector).or_default().parts.push(*part);
     }
     live
 }
@@ -151,20 +202,47 @@ struct CatalogUsage<'a> {
     free_runs: Vec<&'a LayerRun>,
     /// The sectors that the other runs need.
     fixed_sectors: BTreeSet<SectorId>,
+    /// The number of live lines in each of `free_runs`.
+    line_counts: Vec<u64>,
     /// False if a layer of those other runs does not list its sectors. Then it may need any.
     all_known: bool,
-    listed: BTreeMap<SectorId, ListedLines>,
-    live_bytes: HashMap<u32, u64>,
+    live: HashMap<SectorId, LiveRanges>,
+    weights: FrameWeights,
 }
 
 impl CatalogUsage<'_> {
-    fn live_bytes_of(&self, sector: SectorId) -> u64 {
-        self.live_bytes.get(&self.view.opener.table().number(sector)).copied().unwrap_or(0)
+    /// The live tar bytes of a sector once these parts of it are `replaced`, and their compressed bytes.
+    fn live_in(&self, sector: &RawSector, replaced: &[LayerPart]) -> (u64, u64) {
+        let Some(live) = self.live.get(&sector.id) else { return (0, 0) };
+        let mut used = if replaced.is_empty() { live.headers } else { 0 };
+        let mut weight = 0;
+        for range in &live.content {
+            used += range.end - range.start;
+            weight += self.weights.weigh(sector, range);
+        }
+        for part in live.parts.iter().filter(|part| !replaced.contains(part)) {
+            used += part.length + LiveContent::AROUND;
+            weight += self.weights.weigh(sector, &member(part.offset, part.length));
+        }
+        (used, weight)
+    }
+
+    /// The usage of these sectors, each without its replaced catalog parts.
+    fn usages(&mut self, sectors: &[(&RawSector, &[LayerPart])]) -> Vec<SectorUsage> {
+        let mixed = sectors.iter().filter(|(sector, replaced)| is_mixed(sector, self.live_in(sector, replaced).0));
+        let mixed = mixed.map(|(sector, _)| sector.id).collect();
+        self.weights.fetch(self.view, mixed);
+        let usage = |(sector, replaced): &(&RawSector, &[LayerPart])| {
+            let (used, weight) = self.live_in(sector, replaced);
+            self.weights.usage(sector, used, weight)
+        };
+        sectors.iter().map(usage).collect()
     }
 
     /// Sorts the sealed data sectors into the unneeded ones and those with a usage.
-    fn add_sectors(&self, outlook: &mut PrunePreview) {
+    fn add_sectors(&mut self, outlook: &mut PrunePreview) {
         let state = &self.view.state;
+        let mut measurable: Vec<(&RawSector, &[LayerPart])> = Vec::new();
         let needed = retention_policy::needed(state, staying(state));
         // A backup or prune that ends later needs these, but its catalog does not say yet how much of them.
         let ending_later = state.running_all().into_iter().filter(|c| c.is_prune() || c.rewrite.is_none());
@@ -181,9 +259,10 @@ impl CatalogUsage<'_> {
                 // This node cannot know how much of it is dead.
                 outlook.sectors.push(SectorUsage { sector: sector.id, bytes: sector.raw_len, dead: 0 });
             } else {
-                outlook.sectors.push(SectorUsage::of(sector, self.live_bytes_of(sector.id)));
+                measurable.push((sector, &[]));
             }
         }
+        outlook.sectors.extend(self.usages(&measurable));
     }
 
     /// Adds the small sectors that are worth merging to `leave`.
@@ -206,17 +285,21 @@ impl CatalogUsage<'_> {
 
     /// The catalog parts that the prune replaces become waste too. This adds sectors to `leave` until the limit holds
     /// afterwards. Otherwise each prune would clean up the catalogs that the one before has replaced.
-    fn add_followers(&self, outlook: &mut PrunePreview, billed: &BTreeSet<SectorId>, max_waste: u8) {
+    fn add_followers(&mut self, outlook: &mut PrunePreview, billed: &BTreeSet<SectorId>, max_waste: u8) {
         let state = &self.view.state;
         while !outlook.leave.is_empty() {
             let replaced = replaced_parts(state, &self.free_runs, &outlook.leave);
-            let mut after = outlook.sectors.clone();
-            for usage in after.iter_mut().filter(|usage| !self.fixed_sectors.contains(&usage.sector)) {
-                let Some(parts_len) = replaced.get(&usage.sector) else { continue };
-                let Some(sector) = state.sectors.get(&usage.sector) else { continue };
-                let headers = self.listed.get(&sector.id).map_or(0, |listed| listed.headers);
-                *usage = SectorUsage::of(sector, self.live_bytes_of(sector.id).saturating_sub(parts_len + headers));
+            let mut after = Vec::new();
+            let mut changed = Vec::new();
+            for usage in &outlook.sectors {
+                match (state.sectors.get(&usage.sector), replaced.get(&usage.sector)) {
+                    (Some(sector), Some(parts)) if !self.fixed_sectors.contains(&sector.id) => {
+                        changed.push((sector, parts.as_slice()));
+                    }
+                    _ => after.push(*usage),
+                }
             }
+            after.extend(self.usages(&changed));
             // A sector that nothing refers to is deleted anyway.
             after.retain(|usage| usage.dead < usage.bytes);
             let more = deadest(&mut after, &outlook.leave, billed, max_waste);
@@ -225,6 +308,55 @@ impl CatalogUsage<'_> {
             }
             outlook.leave.extend(&more);
             outlook.followers.extend(more);
+        }
+    }
+
+    /// A prune frees the sectors that it empties, less what it writes: their live content, the catalogs that name it,
+    /// and new padding. That differs from their dead bytes, so those are scaled until they add up to it.
+    fn predict_freed(&self, outlook: &mut PrunePreview) {
+        let state = &self.view.state;
+        let Some(zone) = &state.zone else { return };
+        let replaced = replaced_parts(state, &self.free_runs, &outlook.leave);
+        let mut deleted = 0;
+        let mut written = 0;
+        for sector in outlook.sectors.iter().filter_map(|usage| state.sectors.get(&usage.sector)) {
+            let parts = replaced.get(&sector.id).map_or(&[][..], Vec::as_slice);
+            let (used, weight) = self.live_in(sector, parts);
+            let had_only_replaced_parts = used == 0 && !parts.is_empty() && !self.fixed_sectors.contains(&sector.id);
+            if outlook.leave.contains(&sector.id) || had_only_replaced_parts {
+                deleted += sector.raw_len;
+                written += weight;
+            }
+        }
+        for (run, lines) in self.free_runs.iter().zip(&self.line_counts) {
+            if !needs_any(state, &run.layers, &outlook.leave) {
+                continue;
+            }
+            let mut weight = 0;
+            let mut stored_lines = 0;
+            for part in parts_of(state, run) {
+                let Some(sector) = state.sectors.get(&part.sector) else { continue };
+                weight += self.weights.weigh(sector, &member(part.offset, part.length));
+                stored_lines += part.entries;
+            }
+            written += scaled(weight, *lines, stored_lines);
+        }
+        // A full sector has hardly any padding.
+        let in_last_sector = written % (1 << zone.sector_min_log2);
+        written += padme(in_last_sector + NEW_SECTOR_OVERHEAD) - in_last_sector;
+
+        let mut freed = deleted.saturating_sub(written);
+        let mut mixed = Vec::new();
+        for usage in outlook.sectors.iter_mut().filter(|usage| outlook.leave.contains(&usage.sector)) {
+            if usage.dead > 0 && usage.live() > 0 {
+                mixed.push(usage);
+            } else {
+                freed = freed.saturating_sub(usage.dead);
+            }
+        }
+        let dead: u64 = mixed.iter().map(|usage| usage.dead).sum();
+        for usage in mixed {
+            usage.dead = scaled(usage.dead, freed, dead).clamp(1, usage.bytes - 1);
         }
     }
 }
@@ -277,8 +409,7 @@ fn deadest(
 fn long_catalogs(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) -> Vec<small::LongCatalog> {
     let mut all = Vec::new();
     for run in runs {
-        let layers = run.layers.iter().filter_map(|id| state.layers.get(id));
-        let len = layers.flat_map(|layer| &layer.parts).map(|part| part.length).sum();
+        let len = parts_of(state, run).map(|part| part.length).sum();
         if len > small::CATALOG_LEN_EACH {
             all.push(small::LongCatalog { len, sectors: state.needed_by(&run.layers).0 });
         }
@@ -287,15 +418,15 @@ fn long_catalogs(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) 
     all
 }
 
-/// The tar bytes of catalog parts in each sector that are rewritten if `leave` is emptied.
-fn replaced_parts(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) -> BTreeMap<SectorId, u64> {
+/// The catalog parts in each sector that are rewritten if `leave` is emptied.
+fn replaced_parts(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) -> BTreeMap<SectorId, Vec<LayerPart>> {
     let rewritten = runs.iter().filter(|run| needs_any(state, &run.layers, leave));
     let layers: BTreeSet<&LayerId> = rewritten.flat_map(|run| &run.layers).collect();
-    let mut lengths = BTreeMap::new();
+    let mut parts: BTreeMap<SectorId, Vec<LayerPart>> = BTreeMap::new();
     for part in layers.into_iter().filter_map(|id| state.layers.get(id)).flat_map(|layer| &layer.parts) {
-        *lengths.entry(part.sector).or_default() += part.length + LiveContent::AROUND;
+        parts.entry(part.sector).or_default().push(*part);
     }
-    lengths
+    parts
 }
 
 #[cfg(test)]

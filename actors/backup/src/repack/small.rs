@@ -191,7 +191,8 @@ mod tests {
             state.sectors.insert(sector.id, sector);
         }
         for expected in [Vec::from_iter((0..20).chain(500..2500)), Vec::from_iter(20..500)] {
-            let stands = Vec::from_iter(state.sectors.values().map(|s| SectorUsage::of(s, s.tar_len)));
+            let stands =
+                Vec::from_iter(state.sectors.values().map(|s| SectorUsage { sector: s.id, bytes: s.raw_len, dead: 0 }));
             let mut times = Vec::new();
             for sector in by_group(&state, stands.iter()).into_values().flat_map(|group| to_merge(group, u64::MAX)) {
                 times.push(state.sectors[&sector].created_ms);

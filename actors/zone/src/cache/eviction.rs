@@ -38,6 +38,7 @@ pub enum TrimEffort {
 /// Brings the cache within its budget, as far as it can. Returns whether it listed the folder.
 pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
     let home = &*zone.home;
+    super::sweep_stats(home, &zone.authority.view());
     let targets: BTreeSet<TargetId> = zone.targets().keys().copied().collect();
     if how == TrimEffort::IfDue {
         let ledger = CacheLedger::load(home);
@@ -89,6 +90,7 @@ pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
 /// Deletes the indexes of layers that have left the zone, and the names of sources that have become write-only. Unlike
 /// [`trim`], this is safe with an outdated state.
 pub fn sweep_indexes(home: &StateDir, state: &State, me: NodeId) {
+    super::sweep_stats(home, state);
     let ledger = CacheLedger::load(home);
     if ledger.files > FEW_FILES && !ledger.may_hold_garbage(state, now_ms()) {
         return;

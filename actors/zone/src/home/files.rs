@@ -170,6 +170,10 @@ table! {
     EXPORT_NOTE = "export.json", WithFolder, len_max(MIB), synced(), unreadable(Error), initial();
     /// The last measurement of data that no checkpoint needs, in a home without a daemon.
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
+    /// A cache of the answers of `stats`, with names of files. Each is deleted once the catalogs have changed.
+    STATS = "stats/", Then, len_max(256 * MIB), unsynced(), unreadable(Empty);
+    /// A cache of how well each part of a sector is compressed. It has no names.
+    SEEK_TABLES = "seek-tables.json", Then, len_max(256 * MIB), synced(), unreadable(Empty);
     /// The plan of an unfinished prune, and an index of the content that it has moved (decision 0416).
     PRUNE = "prune/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
     /// Hashes of the tables of the settings file that were last applied here (decision 0467).

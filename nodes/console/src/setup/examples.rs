@@ -321,11 +321,18 @@ fn tried_rules(v: &PageRequest) -> RetentionOverview {
 fn channels(v: &PageRequest) -> Vec<ChannelView> {
     let at = Some(v.now_ms - 7_200_000);
     vec![
-        ChannelView { name: "mail".into(), to: "ann@example.org".into(), arrived_ms: at, ..Default::default() },
+        ChannelView {
+            name: "mail".into(),
+            to: "ann@example.org".into(),
+            arrived_ms: at,
+            report: Some(true),
+            ..Default::default()
+        },
         ChannelView {
             name: "ntfy".into(),
             to: "https://ntfy.example.org".into(),
             failing_ms: at,
+            report: Some(false),
             ..Default::default()
         },
     ]

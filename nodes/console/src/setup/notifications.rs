@@ -61,6 +61,12 @@ pub async fn test(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult 
     v.show(&api, page(&v, &notifications::all(&api).await?, Some((fields.text("name"), failure)))).await
 }
 
+#[post("/notices/report")]
+pub async fn set_report(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
+    notifications::set_report(&api, fields.text("name"), fields.text("report") == "on").await?;
+    Ok(v.redirect("notices"))
+}
+
 #[post("/notices/remove")]
 pub async fn remove(api: Data<Api>, v: PageRequest, fields: Fields) -> PageResult {
     notifications::remove(&api, fields.text("name")).await?;
@@ -176,9 +182,10 @@ pub fn page(v: &PageRequest, all: &[ChannelView], tested: Option<(String, Option
 }
 
 fn card(v: &PageRequest, c: &ChannelView) -> Html {
-    let button = |page, label: String| {
-        parts::post(v, page, html! { (label) span.unseen { " " (name(&c.name)) } }, true, &[("name", &c.name)])
-    };
+    let labelled = |label: String| html! { (label) span.unseen { " " (name(&c.name)) } };
+    let button = |page, label| parts::post(v, page, labelled(label), true, &[("name", &c.name)]);
+    let report =
+        |to, label| parts::post(v, "notices/report", labelled(label), true, &[("name", &c.name), ("report", to)]);
     html! {
         div.card.last {
             div {
@@ -191,6 +198,11 @@ fn card(v: &PageRequest, c: &ChannelView) -> Html {
             }
             div.row {
                 @if c.only_on.is_none() { (button("notices/test", say!(v, "Send a test"))) }
+                @match c.report {
+                    Some(true) => (report("off", say!(v, "Stop the nightly report"))),
+                    Some(false) => (report("on", say!(v, "Send a nightly report"))),
+                    None => {},
+                }
                 (button("notices/remove", say!(v, "Remove")))
             }
         }

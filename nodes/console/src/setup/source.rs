@@ -19,14 +19,24 @@ use super::source_settings::SourceSettingsForm;
 use super::{mirrors, states, up};
 use crate::visit::encoded;
 use crate::widgets::addresses;
-use crate::widgets::form::Fields;
+use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{self, StatusColor, callout, command, english, figure, name, named};
 use crate::widgets::retry::{self, FormRetry};
 use crate::{MenuEntry, Page, PageRequest, PageResult, alarm, jobs};
 
 #[get("/sources/{id}")]
-pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>) -> PageResult {
-    draw(&api, &v, &id, FormRetry::default()).await
+pub async fn show(api: Data<Api>, v: PageRequest, id: Path<String>, fields: Fields) -> PageResult {
+    let setup = queries::setup::setup(&api).await?;
+    let allowed = queries::setup::allowed(&api, &id).await?;
+    let mut source = setup.source(&id)?.clone();
+    // The page of a large folder proposes its pattern. Only saving the form changes the source.
+    if let Some(pattern) = exact(&fields, "exclude")
+        && !source.excludes.contains(&pattern)
+    {
+        source.warnings.push(t!("{pattern} was added to the list of excludes above. Save to apply it."));
+        source.excludes.push(pattern);
+    }
+    v.show(&api, page(&v, &setup, &source, allowed, &FormRetry::default())).await
 }
 
 async fn draw(api: &Data<Api>, v: &PageRequest, id: &str, retry: FormRetry) -> PageResult {

@@ -33,6 +33,11 @@ pub fn mirrors(source: &str) -> String {
     format!("sources/{source}/mirrors")
 }
 
+/// The largest folders and files below a path.
+pub fn stats(path: &str) -> String {
+    format!("stats?at={}", encoded(path))
+}
+
 pub fn no_page() -> Problem {
     Problem::not_found(&t!("there is no page at this address"))
 }

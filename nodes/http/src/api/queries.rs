@@ -16,4 +16,5 @@ pub mod restores;
 pub mod retention;
 pub mod run_log;
 pub mod setup;
+pub mod stats;
 pub mod top;

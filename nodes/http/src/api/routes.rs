@@ -18,5 +18,6 @@ pub(crate) mod retention;
 pub mod safety_rating;
 pub mod schedules;
 pub(crate) mod sources;
+pub(crate) mod stats;
 pub(crate) mod store;
 pub(crate) mod targets;

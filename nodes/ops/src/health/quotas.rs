@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
 use zoneward_base::message::Text;
 use zoneward_model::health::quotas::{Price, PriceUnit, ReportedTerms, TargetOutlook, TargetTerms, decimal, outlook};
@@ -17,6 +19,14 @@ use crate::text::units::{bytes, parse_size, plural, utc_time};
 const PLACES: u32 = 6;
 /// Millionths in a cent, the unit in which amounts are shown.
 const CENT_MICROS: u64 = 10_000;
+
+/// An amount of money, rounded up to hundredths.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Money)]
+pub struct MoneyView {
+    pub amount: String,
+    pub currency: String,
+}
 
 /// A value that the user sets; an empty text removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod clock;
 mod delivery;
 mod message;
 mod notifier;
+mod report;
 mod round;
 mod sentences;
 mod server;

@@ -106,6 +106,11 @@ impl ChannelKind {
         }
     }
 
+    /// A ping carries no text, and its monitor would take a report for good news.
+    pub fn can_report(&self) -> bool {
+        !matches!(self, Self::Ping(_))
+    }
+
     /// Where it leads, as far as that may be shown. A URL's path or a command's argument is often its password.
     pub fn destination(&self) -> String {
         match self {

@@ -14,7 +14,7 @@ use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Subject, device
 use zoneward_ops::i18n::{Lang, local};
 use zoneward_ops::notifications::alerts::channel_editor::{AddedChannel, ChannelEditor, named};
 use zoneward_ops::notifications::alerts::{self, AlertSender, channel_editor};
-use zoneward_ops::notifications::channels::delivery_state::{ChannelDeliveries, DeliveryFile, DeliveryState};
+use zoneward_ops::notifications::channels::delivery_state::{DeliveryFile, DeliveryState};
 use zoneward_ops::notifications::channels::{Channel, ChannelKind};
 use zoneward_ops::process::machine::host_name;
 use zoneward_ops::text::escape::one_line;
@@ -58,6 +58,7 @@ pub fn notify(g: &GlobalArgs, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
         NotifyCommand::Add(what) => run.add(&what),
         NotifyCommand::Ls => run.ls(),
         NotifyCommand::Remove { name } => run.remove(&name),
+        NotifyCommand::Report { name, off } => run.set_report(&name, !off),
         NotifyCommand::Test { name } => run.test(name.as_deref()),
     }
 }
@@ -195,9 +196,15 @@ impl NotifyContext<'_> {
         channel_editor::must_keep_data(self.sender)?;
         let out = self.out;
         let ChannelSettings { way, args, new_key } = settings::of(self.out, what)?;
+        if args.report {
+            self.edit(|editor| editor.check_report(&way))?;
+        }
         let AddedChannel { id, channel, replaces, answer } =
             self.edit(|editor| editor.add(way, args.name.as_deref(), Lang::chosen(self.g.lang), !args.no_test))?;
-        let about = self.json(&channel, &self.shelf.read()?.post(&id));
+        if args.report {
+            self.edit(|editor| editor.set_report(&channel.name, true))?;
+        }
+        let about = self.json(&self.shelf.read()?, &id, &channel);
         out.json(&json!({"schema": "zoneward.notify-add/1", "channel": about, "answer": answer, "secret": new_key}));
         let name = &channel.name;
         let to = one_line(&channel.way.destination());
@@ -221,17 +228,18 @@ impl NotifyContext<'_> {
         Ok(exit::OK)
     }
 
-    fn json(&self, channel: &Channel, post: &ChannelDeliveries) -> Value {
+    fn json(&self, book: &DeliveryState, id: &str, channel: &Channel) -> Value {
+        let post = book.post(id);
         json!({
             "name": channel.name, "kind": channel.way.kind(), "to": channel.way.destination(),
             "language": channel.language, "device": self.sender.name_of(channel.device),
             "added": utc_time(channel.added_ms), "last_arrived": post.arrived_ms.map(utc_time),
-            "failing_since": post.failing_ms.map(utc_time),
+            "failing_since": post.failing_ms.map(utc_time), "report": book.gets_report(&channel.name),
         })
     }
 
     fn list_json(&self, book: &DeliveryState) {
-        let mut all: Vec<_> = book.live().map(|(id, channel)| self.json(channel, &book.post(id))).collect();
+        let mut all: Vec<_> = book.live().map(|(id, channel)| self.json(book, id, channel)).collect();
         all.sort_by_key(|channel| channel["name"].to_string());
         self.out.json(&json!({"schema": "zoneward.notify-ls/1", "channels": all}));
     }
@@ -257,6 +265,7 @@ impl NotifyContext<'_> {
             if matches!(channel.way, ChannelKind::Command { .. }) {
                 to = format!("{}:{to}", self.sender.name_of(channel.device));
             }
+            let how = if book.gets_report(name) { t!("{how}; gets the nightly report") } else { how };
             let name = left(name, 12);
             let how = listed(&how);
             self.out.answer(one_line(&format!("{name}  {kind:<8}  {}  {to}  {how}", channel.language)));
@@ -269,6 +278,19 @@ impl NotifyContext<'_> {
         self.list_json(&self.shelf.read()?);
         self.out.say(t!("removed channel {name}"));
         if self.zone.is_some_and(|zone| zone.state().nodes.len() > 1) {
+            self.spread()?;
+        }
+        Ok(exit::OK)
+    }
+
+    fn set_report(&self, name: &str, is_on: bool) -> Result<i32, Failure> {
+        self.edit(|editor| editor.set_report(name, is_on))?;
+        self.list_json(&self.shelf.read()?);
+        self.out.say(match is_on {
+            true => t!("channel {name} now gets a report of each night"),
+            false => t!("channel {name} no longer gets the nightly report"),
+        });
+        if self.zone.is_some() {
             self.spread()?;
         }
         Ok(exit::OK)

@@ -4,6 +4,7 @@ mod covered;
 mod diff;
 mod found;
 mod open;
+mod stats;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ use zoneward_zone::errors::ZoneError;
 
 pub use self::diff::diff;
 use self::open::{to_look, with_journals};
+pub use self::stats::stats;
 pub use self::versions::versions;
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, GlobalArgs, LsArgs};
 use crate::columns::{listed, word};

@@ -27,6 +27,7 @@ struct Range {
     sector: u32,
     offset: u64,
     len: u32,
+    owner: u32,
     /// Blocks of live headers that may be right before it.
     head: u32,
     /// Extents name different parts of it.
@@ -39,9 +40,19 @@ impl Range {
     }
 }
 
+/// Live bytes of a sector's tar stream, with the headers before them. Stretches of different owners may overlap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LiveStretch {
+    pub sector: u32,
+    pub tar: std::ops::Range<u64>,
+    pub owner: u32,
+}
+
 #[derive(Debug, Default)]
 pub struct LiveContent {
     ranges: Vec<Range>,
+    /// The owner of the ranges that are added now.
+    owner: u32,
     joined: usize,
     /// Bytes of the headers of entries without content, since the last file that has a member.
     bare: u64,
@@ -54,6 +65,12 @@ pub struct LiveContent {
 impl LiveContent {
     /// Tar bytes around the content of a member without a file's name: its header and padding, at most.
     pub const AROUND: u64 = 1024;
+
+    /// Marks all that is added from now on, such as with its source. Only ranges of one owner are joined, so
+    /// [`Self::bytes`] and [`Self::overlaps`] need all to have the same.
+    pub fn set_owner(&mut self, owner: u32) {
+        self.owner = owner;
+    }
 
     /// Adds the next entry of a catalog whose members' names begin with `prefix`. Returns the bytes of its header if it
     /// has no content, and else 0.
@@ -79,7 +96,7 @@ impl LiveContent {
     pub fn end_catalog(&mut self, sector: u32, offset: u64) {
         let head = blocks(std::mem::take(&mut self.bare));
         if head > 0 {
-            self.ranges.push(Range { sector, offset, len: 0, head, is_overlap: false });
+            self.ranges.push(Range { sector, offset, len: 0, owner: self.owner, head, is_overlap: false });
         }
         self.reached.clear();
     }
@@ -101,7 +118,7 @@ impl LiveContent {
                 }
             }
             let len = u32::try_from(len).unwrap_or(u32::MAX);
-            self.ranges.push(Range { sector, offset, len, head: blocks(head), is_overlap: false });
+            self.ranges.push(Range { sector, offset, len, owner: self.owner, head: blocks(head), is_overlap: false });
             if self.ranges.len() >= JOIN_AT.max(self.joined + self.joined / 2) {
                 self.join();
             }
@@ -118,7 +135,7 @@ impl LiveContent {
             // Parts of one chunk are never longer than that together. The limit keeps a forged catalog from filling
             // memory.
             let overlaps = next.offset < last.end() && len <= FRAME_TAR_MAX as u64;
-            let joins = next.sector == last.sector && (is_equal || overlaps);
+            let joins = next.sector == last.sector && next.owner == last.owner && (is_equal || overlaps);
             if joins {
                 last.is_overlap |= next.is_overlap || !is_equal;
                 last.head = u32::max(last.head, next.head);
@@ -129,24 +146,33 @@ impl LiveContent {
         self.joined = self.ranges.len();
     }
 
-    /// Tar bytes that are alive, by the sector's number.
-    pub fn bytes(&mut self) -> HashMap<u32, u64> {
+    /// Passes on what is alive, in the order of sectors and offsets.
+    pub fn each_stretch(&mut self, mut take: impl FnMut(LiveStretch)) {
         self.join();
-        let mut out: HashMap<u32, u64> = HashMap::new();
         for ranges in self.ranges.chunk_by(|a, b| a.sector == b.sector) {
             let mut end = 0;
-            for range in ranges {
-                let gap = range.offset.saturating_sub(end);
-                let before = match range.head {
+            // Duplicates share the header before their content.
+            for duplicates in ranges.chunk_by(|a, b| a.offset == b.offset) {
+                let offset = duplicates[0].offset;
+                let gap = offset.saturating_sub(end);
+                let before = match duplicates.iter().map(|range| range.head).max().unwrap_or(0) {
                     // Such a gap is too short for a dead member.
                     _ if gap < Self::AROUND => gap,
                     0 => 0,
                     head => gap.min(pax::padding(end) as u64 + u64::from(head) * BLOCK),
                 };
-                *out.entry(range.sector).or_default() += before + u64::from(range.len);
-                end = range.end();
+                for range in duplicates {
+                    take(LiveStretch { sector: range.sector, tar: offset - before..range.end(), owner: range.owner });
+                    end = end.max(range.end());
+                }
             }
         }
+    }
+
+    /// Tar bytes that are alive, by the sector's number.
+    pub fn bytes(&mut self) -> HashMap<u32, u64> {
+        let mut out: HashMap<u32, u64> = HashMap::new();
+        self.each_stretch(|stretch| *out.entry(stretch.sector).or_default() += stretch.tar.end - stretch.tar.start);
         out
     }
 

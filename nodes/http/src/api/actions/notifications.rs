@@ -21,6 +21,8 @@ pub struct ChannelView {
     pub failing_ms: Option<u64>,
     /// The only node that can use it, if that is another one.
     pub only_on: Option<String>,
+    /// Whether it gets the nightly report. `None` for a kind that cannot.
+    pub report: Option<bool>,
 }
 
 /// The advice of such failures is about options of the command line.
@@ -39,6 +41,7 @@ pub async fn all(api: &Data<Api>) -> Result<Vec<ChannelView>, Problem> {
         arrived_ms: book.post(id).arrived_ms,
         failing_ms: book.post(id).failing_ms,
         only_on: (!channel.can_be_used_by(me)).then(|| state.label(channel.device)),
+        report: if channel.way.can_report() { Some(book.gets_report(&channel.name)) } else { None },
     });
     let mut all: Vec<_> = views.collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -72,6 +75,10 @@ pub async fn add(api: &Data<Api>, way: ChannelKind, lang: Lang) -> Result<String
 
 pub async fn remove(api: &Data<Api>, name: String) -> Result<(), Problem> {
     edit(api, move |editor| editor.remove(&name)).await
+}
+
+pub async fn set_report(api: &Data<Api>, name: String, is_on: bool) -> Result<(), Problem> {
+    edit(api, move |editor| editor.set_report(&name, is_on)).await
 }
 
 /// Returns why the test did not arrive.

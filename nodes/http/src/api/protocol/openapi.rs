@@ -10,7 +10,7 @@ use zoneward_model::records::TokenScope;
 
 use crate::api::routes::{
     activity, alarms, backups, browsers, event_stream, files, health_issues, jobs, liveness, nodes, pause, records,
-    recovery, restores, retention, safety_rating, schedules, sources, store, targets,
+    recovery, restores, retention, safety_rating, schedules, sources, stats, store, targets,
 };
 use crate::api::{PROBLEM, Problem, ProblemBody, metrics, steps};
 
@@ -45,6 +45,8 @@ endpoints!(
     safety_rating::levels,
     health_issues::troubles,
     store::store,
+    stats::stats,
+    stats::path_stats,
     recovery::recovery,
     activity::overview,
     activity::activity,

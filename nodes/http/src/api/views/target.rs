@@ -10,6 +10,7 @@ use zoneward_model::health::safety_rating::{KnownLocation, TargetAnswer};
 use zoneward_model::records::{State, TargetRecord};
 use zoneward_ops::health::issues::device_name;
 use zoneward_ops::health::quotas;
+pub use zoneward_ops::health::quotas::MoneyView;
 use zoneward_ops::targets::restorable::RestorableView;
 use zoneward_ops::text::units::utc_time;
 
@@ -143,14 +144,6 @@ pub struct PriceView {
     pub currency: String,
     /// `month`, or `TiB/month` for what is there.
     pub per: String,
-}
-
-/// An amount of money, rounded up to hundredths.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(as = Money)]
-pub struct MoneyView {
-    pub amount: String,
-    pub currency: String,
 }
 
 impl TargetView {

@@ -231,6 +231,30 @@ impl ChannelEditor<'_> {
             for (id, _) in named(book, name)? {
                 book.channels.put(&id, None, now_ms());
             }
+            book.set_report(name, false, now_ms());
+            Ok(())
+        })?
+    }
+
+    /// Fails unless a channel of this kind can get the nightly report.
+    pub fn check_report(&self, way: &ChannelKind) -> Result<(), Failure> {
+        let why = match self.sender {
+            AlertSender::Server { .. } => t!("a target server does not know the sources of its accounts"),
+            AlertSender::Node { .. } if !way.can_report() => t!("a ping carries no text"),
+            AlertSender::Node { .. } => return Ok(()),
+        };
+        Err(Failure::new(table::BAD_CHANNEL, "this channel cannot get the nightly report").why(why))
+    }
+
+    pub fn set_report(&self, name: &str, is_on: bool) -> Result<(), Failure> {
+        must_keep_data(self.sender)?;
+        self.shelf.edit(|book| -> Result<(), Failure> {
+            for (_, channel) in named(book, name)? {
+                if is_on {
+                    self.check_report(&channel.way)?;
+                }
+            }
+            book.set_report(name, is_on, now_ms());
             Ok(())
         })?
     }

@@ -34,6 +34,20 @@ impl AlertClock {
         ms > self.now_ms + HOUR_MS
     }
 
+    /// The last time that it was this hour here.
+    pub fn last_time_at(&self, hour: i8) -> Option<u64> {
+        let now = jiff::Timestamp::from_millisecond(self.now_ms.try_into().ok()?).ok()?;
+        let now = now.to_zoned_datetime(self.time_zone.clone());
+        let day = if now.hour() < hour { now.date().yesterday().ok()? } else { now.date() };
+        day.at(hour, 0, 0, 0)
+            .to_zoned_datetime(self.time_zone.clone())
+            .ok()?
+            .timestamp()
+            .as_millisecond()
+            .try_into()
+            .ok()
+    }
+
     /// Nine in the morning on the first Sunday of this month.
     pub fn first_sunday_ms(&self) -> Option<u64> {
         let now = jiff::Timestamp::from_millisecond(self.now_ms.try_into().ok()?).ok()?;

@@ -80,11 +80,11 @@ fn may_try(post: &ChannelDeliveries, clock: &AlertClock) -> bool {
 }
 
 /// Whether it is this node's turn. The one that added the channel comes first, and each failure passes the turn on.
-fn has_turn(view: &RoundView<'_>, channel: &Channel, post: &ChannelDeliveries) -> bool {
+pub(super) fn has_turn(view: &RoundView<'_>, channel: &Channel, tries: u32) -> bool {
     let mut able = view.in_order();
     able.retain(|id| channel.can_be_used_by(*id));
     able.sort_by_key(|id| *id != channel.device);
-    (post.tries as usize).checked_rem(able.len()).is_some_and(|n| able[n] == view.me)
+    (tries as usize).checked_rem(able.len()).is_some_and(|n| able[n] == view.me)
 }
 
 fn fails_pings(case: &AlertOccurrence, clock: &AlertClock) -> bool {
@@ -110,7 +110,7 @@ pub fn owed(book: &DeliveryState, id: &str, view: &RoundView<'_>, clock: &AlertC
     let channel = book.channels.get(id)?.as_ref()?;
     let post = book.post(id);
     let cut_off = view.is_cut_off();
-    if !has_turn(view, channel, &post) || !may_try(&post, clock) {
+    if !has_turn(view, channel, post.tries) || !may_try(&post, clock) {
         return None;
     }
     if let Some(letter) = changes::owed(book, id, channel, clock) {

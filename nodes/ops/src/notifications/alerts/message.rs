@@ -17,8 +17,8 @@ use crate::notifications::channels::send::{Message, MessageUrgency};
 use crate::text::escape::one_line;
 use crate::text::units::{local_time, utc_time};
 
-/// Bytes of problems in one text. With the rest it stays below ntfy's limit of 4,096.
-const ISSUES_LEN_MAX: usize = 2800;
+/// Bytes of problems or sources in one text. With the rest it stays below ntfy's limit of 4,096.
+pub(super) const TEXT_LEN_MAX: usize = 2800;
 /// Accounts that a server's heartbeat message names, for the same reason.
 const ACCOUNTS_MAX: usize = 10;
 
@@ -61,7 +61,13 @@ pub struct NotificationHeader<'a> {
 }
 
 impl NotificationHeader<'_> {
-    fn message(self, kind: &str, summary: Text, mut paragraphs: Vec<String>, troubles: Vec<Value>) -> Message {
+    pub(super) fn message(
+        self,
+        kind: &str,
+        summary: Text,
+        mut paragraphs: Vec<String>,
+        troubles: Vec<Value>,
+    ) -> Message {
         let me = self.sender.name_of(self.sender.id());
         let zone = match self.sender {
             AlertSender::Node { state, .. } => Some(state.zone.as_ref().map_or("", |z| &z.name)),
@@ -144,7 +150,7 @@ pub fn of_letter(letter: &Notification, from: NotificationHeader<'_>) -> Message
     for (news, key, case) in &letter.cases {
         let paragraph = from.paragraph(*news, key, case);
         len += paragraph.len() + 2;
-        if len > ISSUES_LEN_MAX {
+        if len > TEXT_LEN_MAX {
             let n = letter.cases.len() - paragraphs.len();
             paragraphs.push(translated(from.lang, t!("… and {n} more: zoneward status")));
             break;

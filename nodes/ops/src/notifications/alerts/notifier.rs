@@ -8,7 +8,9 @@ use tracing::warn;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::scan_pace::ScanPace;
 use zoneward_actors::services::{ScopeGuard, Service, StopSignal};
+use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::levels;
+use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::{again, chain};
@@ -16,7 +18,7 @@ use zoneward_zone::util::log::{again, chain};
 use super::clock::{AlertClock, MINUTE_MS};
 use super::message::AlertSender;
 use super::tracking::{RoundView, judge};
-use super::{delivery, round};
+use super::{delivery, report, round};
 use crate::health::issues::{HealthInputs, LocalObservations, sleeps, troubles};
 use crate::notifications::channels::delivery_state::DeliveryStateError;
 use crate::notifications::channels::exchange::{self, NotificationService};
@@ -34,7 +36,7 @@ pub struct Notifier {
 }
 
 struct Rounds<'a> {
-    node: &'a RunningNode,
+    node: &'a Arc<RunningNode>,
     desk: &'a NotificationService,
     day_ms: u64,
     stop: &'a StopSignal,
@@ -130,20 +132,50 @@ impl Rounds<'_> {
             judge(book, &view, &clock);
             book.live().any(|(id, _)| delivery::owed(book, id, &view, &clock).is_some())
         })?;
-        if !owes {
-            self.pace.found_nothing(&state);
-            return Ok(());
-        }
-
-        // The flag is raised before the others are asked. Of two nodes that both think it their turn, at least one sees
-        // the other's flag, or what the other has sent.
+        let reporters = peers.iter().filter(|(_, peer)| peer.ready && peer.reports).map(|(id, _)| *id).chain([me]);
+        let reporters = RoundView { ready: reporters.collect(), ..view };
+        let owes_report = report::is_any_owed(&book, &reporters, &clock);
         let others: Vec<_> = peers.into_keys().collect();
+        let stop = &self.stop.flag;
+        if owes {
+            let sender = AlertSender::Node { state: &state, me };
+            self.send_alone(&others, || round::deliver(&shelf, sender, &view, &clock, stop))?;
+        }
+        if owes_report {
+            // Measuring may take long, so it comes after the alerts, and before the others are kept from sending.
+            match node.zone(None) {
+                Ok(zone) => {
+                    let targets = crate::health::quotas::of_reports(&state, &reports, now_ms);
+                    let stats = report::measure(&zone, &targets, now_ms);
+                    self.send_alone(&others, || report::deliver(&shelf, &stats, &reporters, &clock, stop))?;
+                }
+                Err(e) => {
+                    let error = chain(&e);
+                    if again("report", &error).is_some() {
+                        warn!(%error, "this node cannot send notices");
+                    }
+                }
+            }
+        }
+        if !owes && !owes_report {
+            self.pace.found_nothing(&state);
+        }
+        Ok(())
+    }
+
+    /// The flag is raised before the others are asked. Of two nodes that both think it their turn, at least one sees
+    /// the other's flag, or what the other has sent.
+    fn send_alone(
+        &self,
+        others: &[NodeId],
+        deliver: impl FnOnce() -> Result<Vec<(String, Text)>, DeliveryStateError>,
+    ) -> Result<(), DeliveryStateError> {
         self.desk.sending.store(true, Ordering::SeqCst);
-        let sent = exchange::with(node, &others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
+        let sent = exchange::with(self.node, others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
             true => Ok(Vec::new()),
-            false => round::deliver(&shelf, AlertSender::Node { state: &state, me }, &view, &clock, &self.stop.flag),
+            false => deliver(),
         });
         self.desk.sending.store(false, Ordering::SeqCst);
-        sent.and_then(|_| exchange::with(node, &others)).map(drop)
+        sent.and_then(|_| exchange::with(self.node, others)).map(drop)
     }
 }

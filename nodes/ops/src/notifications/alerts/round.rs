@@ -8,12 +8,13 @@ use zoneward_model::records::State;
 use zoneward_zone::Zone;
 use zoneward_zone::util::clock::now_ms;
 
-use super::changes;
 use super::clock::{AlertClock, HOUR_MS};
 use super::delivery::{self, Notification};
 use super::message::{AlertSender, NotificationHeader, of_letter};
 use super::tracking::{RoundView, judge};
+use super::{changes, report};
 use crate::health::issues::HealthIssue;
+use crate::health::quotas;
 use crate::notifications::channels::Undelivered;
 use crate::notifications::channels::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 use crate::notifications::channels::send::send;
@@ -104,7 +105,15 @@ pub fn without_daemon(
 ) -> Result<Vec<(String, Text)>, DeliveryStateError> {
     let clock = AlertClock { early_ms: TIMER_SLACK_MS, ..AlertClock::at(now_ms()) };
     let sender = AlertSender::Node { state: zone.state(), me: zone.node() };
-    alone(&DeliveryFile::of_home(zone.home.dir()), sender, troubles, &clock, stop)
+    let shelf = DeliveryFile::of_home(zone.home.dir());
+    let mut failed = alone(&shelf, sender, troubles, &clock, stop)?;
+    let me = zone.node();
+    let view = RoundView { state: zone.state(), troubles, me, heard: &[me], ready: vec![me] };
+    if report::is_any_owed(&shelf.read()?, &view, &clock) {
+        let stats = report::measure(zone, &quotas::of_zone(zone, None), clock.now_ms);
+        failed.extend(report::deliver(&shelf, &stats, &view, &clock, stop)?);
+    }
+    Ok(failed)
 }
 
 /// One round of a sender that shares its state with nobody.

@@ -84,6 +84,11 @@ pub struct DeliveryState {
     pub told: Entries<DeliveredCase>,
     /// Whether each node is often off, as it last reported. Unlike reports, this survives a restart.
     pub sleepers: Entries<bool>,
+    /// Whether a channel gets the nightly report. It goes by the channel's name, so it outlasts a change of password.
+    /// It is no field of [`Channel`], which must be the same on nodes of release 0.5.0. They drop these two fields.
+    pub reports: Entries<bool>,
+    /// By the name of the channel.
+    pub reported: Entries<ReportDeliveries>,
 }
 
 /// The file lists chats apart from other channels. The digest of the settings covers both lists, and must be the same
@@ -240,6 +245,18 @@ pub struct ChannelDeliveries {
     pub well: Option<bool>,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportDeliveries {
+    /// When the last report arrived; 0 if none did.
+    pub sent_ms: u64,
+    /// It had the backups that ended until this time.
+    pub covered_ms: u64,
+    /// Tries since then, and the start of the last one.
+    pub tries: u32,
+    pub tried_ms: u64,
+}
+
 pub fn told_key(channel: &str, case: &str) -> String {
     format!("{channel} {case}")
 }
@@ -252,6 +269,16 @@ impl DeliveryState {
 
     pub fn post(&self, channel: &str) -> ChannelDeliveries {
         self.posts.get(channel).cloned().unwrap_or_default()
+    }
+
+    pub fn gets_report(&self, name: &str) -> bool {
+        self.reports.get(name) == Some(&true)
+    }
+
+    pub fn set_report(&mut self, name: &str, is_on: bool, now_ms: u64) {
+        if self.gets_report(name) != is_on {
+            self.reports.put(name, is_on, now_ms);
+        }
     }
 
     /// Records whether a message arrived.
@@ -281,6 +308,8 @@ impl DeliveryState {
         self.posts.merge(other.posts);
         self.told.merge(other.told);
         self.sleepers.merge(other.sleepers);
+        self.reports.merge(other.reports);
+        self.reported.merge(other.reported);
     }
 
     /// The state of a recovered zone: the channels that any node can use. Returns the others too.
@@ -290,7 +319,10 @@ impl DeliveryState {
         for (id, channel) in self.live() {
             match channel.way {
                 ChannelKind::Command { .. } => left.push(channel.clone()),
-                _ => book.channels.put(id, Some(channel.clone()), now_ms),
+                _ => {
+                    book.channels.put(id, Some(channel.clone()), now_ms);
+                    book.set_report(&channel.name, self.gets_report(&channel.name), now_ms);
+                }
             }
         }
         (book, left)
@@ -303,6 +335,8 @@ impl DeliveryState {
         if self.live().next().is_none() {
             self.cases.0.clear();
         }
+        self.reports.forget_oldest(|is_on| !is_on);
+        self.reported.0.retain(|name, _| self.reports.get(name).is_some());
         self.changed.0.retain(|key, _| self.cases.get(key).is_some_and(|case| case.stage == CaseStage::Open));
         let is_live = |id: &str| self.channels.get(id).is_some_and(Option::is_some);
         self.posts.0.retain(|id, _| is_live(id));

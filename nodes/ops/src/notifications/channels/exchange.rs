@@ -35,6 +35,9 @@ pub struct AlertPeer {
     pub sending: bool,
     /// Always true. Release 0.5.0 leaves no work to a node without it.
     pub chats: bool,
+    /// It can send nightly reports. Release 0.5.0 cannot.
+    #[serde(default)]
+    pub reports: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,7 +100,7 @@ impl RpcHandler for DeliveryRecords {
             // This comes before the state is read. So a node that is no longer sending shows what it sent.
             let ready = desk.ready.load(Ordering::SeqCst);
             let sending = desk.sending.load(Ordering::SeqCst);
-            let peer = AlertPeer { ready, sending, chats: true };
+            let peer = AlertPeer { ready, sending, chats: true, reports: true };
             let merge = |book: &mut DeliveryState| {
                 book.merge(theirs);
                 book.clone()

@@ -37,6 +37,7 @@ pub static TABLE: ConfigTable = ConfigTable {
 };
 
 const ALLOWED: &str = "allowed-here";
+const REPORT: &str = "report";
 
 #[derive(Args)]
 struct ChannelEntry {
@@ -96,7 +97,8 @@ fn record(session: &ConfigSession, channel: &Channel) -> Result<ConfigRecord, Fa
         .plain("name", channel.name.as_str())
         .plain(KIND, channel.way.kind())
         .plain("node", session.state().label(channel.device))
-        .plain("language", channel.language.as_str());
+        .plain("language", channel.language.as_str())
+        .optional(REPORT, session.channels.gets_report(&channel.name), false);
     record = match &channel.way {
         ChannelKind::Mail(mail) => {
             let host = if mail.host.contains(':') { format!("[{}]", mail.host) } else { mail.host.clone() };
@@ -208,8 +210,14 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     let lang = language.or(known(session, entry).map(Channel::lang)).unwrap_or_else(|| Lang::chosen(session.g.lang));
     // A command can be tested only once it is allowed. Any other channel gets its one test in the online dry run.
     let is_command = matches!(way, ChannelKind::Command { .. });
+    let gets_report =
+        if entry.has(REPORT) { args.report } else { way.can_report() && session.channels.gets_report(&name) };
+    if gets_report {
+        edit(session, |editor| editor.check_report(&way))?;
+    }
     if session.is_real() {
         let added = edit(session, |editor| editor.add(way, Some(&name), lang, is_command && !args.no_test))?;
+        edit(session, |editor| editor.set_report(&name, gets_report))?;
         session.channels = newest(session.g, session.zone)?;
         return record(session, &added.channel);
     }
@@ -222,6 +230,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     if !session.is_offline() && !is_command && !args.no_test {
         edit(session, |editor| editor.try_out(&session.channels, &channel))?;
     }
+    book.set_report(&name, gets_report, channel.added_ms);
     session.channels = book;
     let mut after = record(session, &channel)?;
     after.predict(ALLOWED, true);
