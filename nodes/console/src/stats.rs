@@ -14,7 +14,7 @@ use crate::files::being_read;
 use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
-use crate::widgets::parts::{Icon, StatusColor, back, callout, english_sentence, figure, heading, icon, name};
+use crate::widgets::parts::{Icon, StatusColor, back, callout, english_sentence, figure, heading, icon, name, named};
 use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/stats")]
@@ -60,21 +60,17 @@ fn zone_page(v: &PageRequest, view: &StatsView) -> Page {
 }
 
 fn source_row(v: &PageRequest, source: &SourceStats, largest: u64) -> Html {
-    let mut notes = vec![
-        say!(v, "{size} exclusive", size = bytes(source.exclusive_bytes)),
-        say!(v, "+{size} since {day}", size = bytes(source.growth_bytes), day = v.day(&source.growth_since)),
-    ];
-    if !source.cost_per_month.is_empty() {
-        notes.push(say!(v, "{cost} a month", cost = source.cost_text()));
-    }
-    if source.removed {
-        notes.push(say!(v, "No longer backed up"));
-    }
-    if source.write_only {
-        notes.push(say!(v, "Write-only, counted in whole sectors"));
-    }
+    let note = html! {
+        (say!(v, "{size} exclusive", size = bytes(source.exclusive_bytes)))
+        " · " (say!(v, "+{size} since {day}", size = bytes(source.growth_bytes), day = v.day(&source.growth_since)))
+        @if !source.cost_per_month.is_empty() {
+            " · " (named(say!(v, "{cost} a month", cost = "@"), &[&source.cost_text()]))
+        }
+        @if source.removed { " · " (say!(v, "No longer backed up")) }
+        @if source.write_only { " · " (say!(v, "Write-only, counted in whole sectors")) }
+    };
     let label = html! { a href=(v.to(addresses::stats(&source.name))) { (name(&source.name)) } };
-    row(label, [source.exclusive_bytes, source.stored_bytes, largest], html! { (notes.join(" · ")) })
+    row(label, [source.exclusive_bytes, source.stored_bytes, largest], note)
 }
 
 /// The bar is as long as `stored`, and its first part as `exclusive`.

@@ -19,11 +19,8 @@ use zoneward_zone::storage::archived;
 
 use super::awaited_copies::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
-use super::usage::{FrameWeights, is_mixed, member, scaled};
+use super::usage::{FrameWeights, NEW_SECTOR_OVERHEAD, is_mixed, member, scaled};
 use super::{PrunePreview, RepackView, SectorUsage, needs_any, small, staying};
-
-/// The stored bytes of a new sector's index and seek table, about.
-const NEW_SECTOR_OVERHEAD: u64 = 1 << 10;
 
 /// Measures the sectors that these runs need, and chooses the ones to empty.
 pub(super) fn choose_sectors(
@@ -311,25 +308,37 @@ impl CatalogUsage<'_> {
         }
     }
 
-    /// A prune frees the sectors that it empties, less what it writes: their live content, the catalogs that name it,
-    /// and new padding. That differs from their dead bytes, so those are scaled until they add up to it.
+    /// What a prune frees differs from the dead bytes that it drops. So those are scaled until they add up to it: for
+    /// this prune, and for one that leaves no waste.
     fn predict_freed(&self, outlook: &mut PrunePreview) {
+        let wasteful = outlook.sectors.iter().filter(|usage| usage.dead > 0).map(|usage| usage.sector);
+        let all = &outlook.leave | &wasteful.collect();
+        let by_this = self.freed_by(&outlook.sectors, &outlook.leave);
+        let by_all = self.freed_by(&outlook.sectors, &all);
+        let (leaving, staying) = outlook.sectors.iter_mut().partition(|usage| outlook.leave.contains(&usage.sector));
+        scale_dead(leaving, by_this);
+        scale_dead(staying, by_all.saturating_sub(by_this));
+    }
+
+    /// The sectors that a prune empties, less what it writes: their live content, the catalogs that name it, and new
+    /// padding.
+    fn freed_by(&self, sectors: &[SectorUsage], leave: &BTreeSet<SectorId>) -> u64 {
         let state = &self.view.state;
-        let Some(zone) = &state.zone else { return };
-        let replaced = replaced_parts(state, &self.free_runs, &outlook.leave);
+        let Some(zone) = &state.zone else { return 0 };
+        let replaced = replaced_parts(state, &self.free_runs, leave);
         let mut deleted = 0;
         let mut written = 0;
-        for sector in outlook.sectors.iter().filter_map(|usage| state.sectors.get(&usage.sector)) {
+        for sector in sectors.iter().filter_map(|usage| state.sectors.get(&usage.sector)) {
             let parts = replaced.get(&sector.id).map_or(&[][..], Vec::as_slice);
             let (used, weight) = self.live_in(sector, parts);
             let had_only_replaced_parts = used == 0 && !parts.is_empty() && !self.fixed_sectors.contains(&sector.id);
-            if outlook.leave.contains(&sector.id) || had_only_replaced_parts {
+            if leave.contains(&sector.id) || had_only_replaced_parts {
                 deleted += sector.raw_len;
                 written += weight;
             }
         }
         for (run, lines) in self.free_runs.iter().zip(&self.line_counts) {
-            if !needs_any(state, &run.layers, &outlook.leave) {
+            if !needs_any(state, &run.layers, leave) {
                 continue;
             }
             let mut weight = 0;
@@ -341,23 +350,23 @@ impl CatalogUsage<'_> {
             }
             written += scaled(weight, *lines, stored_lines);
         }
-        // A full sector has hardly any padding.
-        let in_last_sector = written % (1 << zone.sector_min_log2);
+        let class = 1 << zone.sector_min_log2;
+        let in_last_sector = written % class;
+        let full_sectors = written / class;
+        // Where a full sector ends is not known, so it counts with half a step of padding.
+        written += full_sectors * ((padme(class / 2 + 1) - class / 2) / 2 + NEW_SECTOR_OVERHEAD);
         written += padme(in_last_sector + NEW_SECTOR_OVERHEAD) - in_last_sector;
+        deleted.saturating_sub(written)
+    }
+}
 
-        let mut freed = deleted.saturating_sub(written);
-        let mut mixed = Vec::new();
-        for usage in outlook.sectors.iter_mut().filter(|usage| outlook.leave.contains(&usage.sector)) {
-            if usage.dead > 0 && usage.live() > 0 {
-                mixed.push(usage);
-            } else {
-                freed = freed.saturating_sub(usage.dead);
-            }
-        }
-        let dead: u64 = mixed.iter().map(|usage| usage.dead).sum();
-        for usage in mixed {
-            usage.dead = scaled(usage.dead, freed, dead).clamp(1, usage.bytes - 1);
-        }
+/// Makes the dead bytes add up to `freed`. Only those of sectors with both live and dead content change.
+fn scale_dead(sectors: Vec<&mut SectorUsage>, freed: u64) {
+    let (mixed, exact): (Vec<_>, Vec<_>) = sectors.into_iter().partition(|usage| usage.dead > 0 && usage.live() > 0);
+    let of_mixed = freed.saturating_sub(exact.iter().map(|usage| usage.dead).sum());
+    let dead: u64 = mixed.iter().map(|usage| usage.dead).sum();
+    for usage in mixed {
+        usage.dead = scaled(usage.dead, of_mixed, dead).clamp(1, usage.bytes - 1);
     }
 }
 

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::RawSector;
 use zoneward_sectors::catalog::CatalogLine;
+use zoneward_sectors::format::frames::padme;
 use zoneward_sectors::ids::{LayerId, SectorId, SourceId, TargetId};
 use zoneward_sectors::pack::{LiveContent, LiveStretch};
 use zoneward_zone::util::log::chain;
@@ -24,7 +25,7 @@ pub use self::paths::{NamedSpace, PathSpace, of_path};
 pub use self::sources::{SourceSpace, ZoneSpace, growth_baselines, of_sources};
 use super::choice::{ListedLines, count_lines, keep_complete, parts_of};
 use super::runs::LayerRuns;
-use super::usage::{FrameWeights, is_mixed, member, scaled};
+use super::usage::{FrameWeights, NEW_SECTOR_OVERHEAD, is_mixed, member, scaled};
 use super::{RepackView, needs_any, staying};
 
 /// The owner of the bytes that a question is not about. They still keep shared bytes from being exclusive.
@@ -166,9 +167,11 @@ impl<'a> OwnedRanges<'a> {
             if !self.kept.write_only.contains(&run.source) {
                 alive.set_owner(owner);
                 match count_lines(view, run, &mut alive, &mut self.listed, |line| owner_of(at, Some(line))) {
-                    Ok(_) => {
+                    Ok(lines) => {
+                        // A prune merges the layers of a run, and drops the lines that later ones replace.
+                        let stored_lines: u64 = parts_of(&view.state, run).map(|part| part.entries).sum();
                         for part in parts_of(&view.state, run) {
-                            let tar = member(part.offset, part.length);
+                            let tar = member(part.offset, scaled(part.length, lines, stored_lines));
                             self.stretches.push(LiveStretch { sector: number(part.sector), tar, owner });
                         }
                         continue;
@@ -213,7 +216,8 @@ impl<'a> OwnedRanges<'a> {
         self.weights.fetch(view, to_weigh);
         for (sector, stretches, used) in sectors {
             let weight = covered(stretches, |tar| self.weights.weigh(sector, &tar));
-            let live = self.weights.usage(sector, used, weight).live();
+            let after_prune = padme(weight + NEW_SECTOR_OVERHEAD).min(sector.raw_len);
+            let live = if is_mixed(sector, used) { after_prune } else { sector.raw_len };
             let mut weighed = 0;
             let mut given = 0;
             sweep(stretches, |tar, owners| {

@@ -20,6 +20,8 @@ use super::RepackView;
 
 /// The overhead of every sector, in tar bytes: its index and its end.
 const CLOSING: u64 = 8 << 10;
+/// The stored bytes of a new sector's index and seek table, about.
+pub(super) const NEW_SECTOR_OVERHEAD: u64 = 1 << 10;
 /// The length of the tar header before a catalog part or an index.
 const HEADER: u64 = 512;
 /// Seek tables that are fetched at once. Each costs a round trip to a distant target.

@@ -95,7 +95,7 @@ fn each_source_has_its_size_its_exclusive_part_its_growth_and_its_cost() {
         b.expect(0, &["backup", source]);
     }
     b.write("one/new", noise(2, 4 * MIB as usize));
-    b.write("closed/own", noise(3, 2 * MIB as usize));
+    b.write("closed/planted", noise(3, 2 * MIB as usize));
     b.expect(0, &["source", "add", "closed", "--write-only"]);
     b.expect(0, &["backup"]);
     b.expect(0, &["source", "remove", "two"]);
@@ -123,7 +123,7 @@ fn each_source_has_its_size_its_exclusive_part_its_growth_and_its_cost() {
     assert!((4.75..=5.25).contains(&euros), "{one}");
     b.says_all(0, &["stats"], &["two (removed)", "closed (write-only", " EUR "]);
     let said = b.says(0, &["stats", "closed"], "is write-only");
-    assert!(!said.contains("own"), "{said}");
+    assert!(!said.contains("planted"), "{said}");
 }
 
 #[test]
@@ -147,12 +147,12 @@ fn a_path_lists_deleted_files_too_and_their_names_leave_the_cache_with_their_cat
     assert_eq!(deleted.map(|entry| &entry["deleted"]), [false, true, true]);
     assert_eq!(named(&stats["entries"], "[1]")["exclude"]["pattern"], format!("{}/a \\[1]", b.arg("src")));
     b.says(0, &["stats", "src/films/old"], "planted (deleted)");
-    b.says(2, &["stats", "src/never"], "no checkpoint contains");
+    b.says(1, &["stats", "src/never"], "no checkpoint contains");
 
     let cached = || files_below(&b.path("zone/stats"));
     let has_name = || cached().iter().any(|file| fs::read_to_string(file).unwrap().contains("planted"));
     assert!(has_name());
-    // A second question is answered from the cache alone.
+    // The same question is answered from the cache alone.
     let catalogs = [b.path("zone/catalogs"), b.path("target")];
     catalogs.iter().for_each(|dir| fs::rename(dir, dir.with_extension("away")).unwrap());
     assert_eq!(b.json(&["stats", "src"]), stats);

@@ -179,7 +179,7 @@ fn source_lines(source: &SourceStats, changes: SourceChanges) -> [Text; 2] {
 
 fn message(stats: &ZoneStats, night: &NightChanges, since_ms: u64, from: NotificationHeader<'_>) -> Message {
     let line = |text: Text| one_line(&translated(from.lang, text));
-    let mut paragraphs = vec![line(t!("Files backed up since {}:", local_time(since_ms)))];
+    let mut paragraphs = vec![line(t!("What has changed since {}:", local_time(since_ms)))];
     let mut len = 0;
     for (at, source) in stats.sources.iter().enumerate() {
         let paragraph = source_lines(source, night.of(source)).map(line).join("\n");

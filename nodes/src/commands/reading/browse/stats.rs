@@ -93,9 +93,9 @@ fn show_zone_stats(out: Out, stats: &ZoneStats) {
         return;
     }
     let cost_width = stats.sources.iter().map(|source| source.cost_text().len()).max().unwrap_or(0);
-    let cost_cell = |text: &str| if cost_width == 0 { String::new() } else { right(text, cost_width.max(10)) + "  " };
+    let cost_cell = |text: &str| if cost_width == 0 { String::new() } else { right(text, cost_width.max(12)) + "  " };
     let head = sizes(&[word("files"), word("stored"), word("exclusive"), word("growth")]);
-    out.head(format!("{head}  {}  {}{}", left(&word("since"), 10), cost_cell(&word("per month")), word("source")));
+    out.head(format!("{head}  {}  {}{}", left(&word("since"), 10), cost_cell(&word("monthly cost")), word("source")));
     for source in &stats.sources {
         let growth = format!("+{}", bytes(source.growth_bytes));
         let row = sizes(&[bytes(source.file_bytes), bytes(source.stored_bytes), bytes(source.exclusive_bytes), growth]);
