@@ -6,15 +6,19 @@ use actix_web::web::Data;
 use maud::{Html, html};
 use zoneward_base::message::Text;
 use zoneward_http::api::Api;
+use zoneward_http::api::protocol::names::unescaped;
 use zoneward_http::api::queries::stats::{self as queries, PathStatsView, StatsView};
 use zoneward_ops::stats::{EntryStats, SourceStats};
+use zoneward_ops::text::escape::typed_path;
 use zoneward_ops::text::units::bytes;
 
 use crate::files::being_read;
 use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
-use crate::widgets::parts::{Icon, StatusColor, back, callout, english_sentence, figure, heading, icon, name, named};
+use crate::widgets::parts::{
+    Icon, StatusColor, back, callout, command, english_sentence, figure, heading, icon, name, named,
+};
 use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/stats")]
@@ -156,6 +160,7 @@ fn entry_row(v: &PageRequest, top: &str, entry: &EntryStats, largest: u64) -> Ht
 }
 
 fn ways_to_free(v: &PageRequest, total: &EntryStats) -> Html {
+    let path = unescaped(&total.name).unwrap_or_else(|| total.name.clone().into_bytes());
     html! {
         @if let Some(exclude) = &total.exclude {
             section {
@@ -166,6 +171,13 @@ fn ways_to_free(v: &PageRequest, total: &EntryStats) -> Html {
                         (say!(v, "Exclude"))
                     }
                 }
+            }
+        }
+        section {
+            h2 { (say!(v, "Erase it from all backups")) }
+            div.card {
+                p { (say!(v, "This needs the owner’s passphrase, so it is done on the command line. This command shows what would be erased:")) }
+                (command(v, t!("zoneward erase {}", typed_path(&path))))
             }
         }
     }

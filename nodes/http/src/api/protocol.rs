@@ -4,7 +4,7 @@ pub(crate) mod caller;
 pub mod connection;
 pub(crate) mod envelope;
 pub(crate) mod middleware;
-pub(crate) mod names;
+pub mod names;
 pub(crate) mod openapi;
 pub(crate) mod pagination;
 pub(crate) mod problem;
