@@ -202,6 +202,8 @@ pub enum CliCommand {
         /// Show the largest folders and files below this path, including deleted ones
         path: Option<PathBuf>,
     },
+    /// Erase a file, folder or source from all backups on all targets. Changes nothing without --apply
+    Erase(EraseArgs),
     /// Add or remove tags on checkpoints. The retention policy can keep checkpoints by tag
     Tag(TagArgs),
     /// Show how safe the backups are, why, and what to do next

@@ -262,6 +262,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Undelete(a) => crate::commands::storage::forget::undelete(g, out, &a),
         CliCommand::Retention(c) => crate::commands::storage::forget::retention(g, out, c),
         CliCommand::Prune(a) => crate::commands::storage::prune::prune(g, out, &a),
+        CliCommand::Erase(a) => crate::commands::storage::erase::erase(g, out, &a),
         CliCommand::Tag(a) => crate::commands::storage::forget::tag(g, out, &a),
         CliCommand::Status { all, without } if without.is_empty() => {
             crate::commands::health::status::status(g, out, all)

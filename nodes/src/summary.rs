@@ -228,7 +228,11 @@ impl BackupSummary {
         if self.copies_made > 0 {
             out.say(t!("copies created on other targets: {}", count(self.copies_made)));
         }
-        let AppliedRetention { forgotten } = self.retention;
+        let AppliedRetention { forgotten, forgotten_versions } = self.retention;
+        if forgotten_versions > 0 {
+            let n = plural(forgotten_versions as u64, "version of a source", "versions of sources");
+            out.say(t!("{n} deleted by the retention policy (zoneward retention show)"));
+        }
         if forgotten > 0 {
             let n = plural(forgotten as u64, "checkpoint", "checkpoints");
             out.say(t!("{n} deleted by the retention policy (zoneward retention show)"));

@@ -10,6 +10,9 @@
 pub mod awaited_copies;
 mod choice;
 pub mod dead_data;
+mod erased_paths;
+pub mod erasure;
+mod examine;
 pub mod plan;
 pub mod prune_yield;
 pub mod readers;
@@ -25,7 +28,7 @@ use std::sync::Arc;
 use zoneward_model::planning::offline_backup::held_chains;
 use zoneward_model::records::{Checkpoint, CheckpointState, State};
 use zoneward_model::retention::redundancy::ChainCopies;
-use zoneward_model::retention::retention_policy;
+use zoneward_model::retention::{retention_policy, versions};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_sectors::pack::Overlaps;
@@ -39,9 +42,11 @@ use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use self::awaited_copies::UnavailableTargets;
 use self::choice::choose_sectors;
+use self::erased_paths::ErasedPaths;
 use self::runs::{LayerRun, LayerRuns};
 pub use self::usage::SectorUsage;
 use crate::copies::first_target::lacks_target;
+use crate::retention::Selection;
 
 /// Percent of the kept bytes that a prune leaves dead, by default.
 pub const MAX_WASTE: u8 = 10;
@@ -68,11 +73,15 @@ pub struct PrunePreview {
     pub merged: usize,
     /// Those that go only because the prune replaces their catalog parts.
     followers: BTreeSet<SectorId>,
+    /// Those that hold erased paths. The owner has signed for them, so they need no further consent.
+    pub erasing: BTreeSet<SectorId>,
     /// Data sectors that nothing needs, and their bytes.
     pub unneeded: BTreeSet<SectorId>,
     pub unneeded_bytes: u64,
     /// Forgotten checkpoints whose grace period is over.
     pub over: usize,
+    /// The same for versions of single sources.
+    pub versions_over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
     /// The targets that limit a prune, because they cannot accept new sectors now.
@@ -86,6 +95,8 @@ pub struct PrunePreview {
     pub held: BTreeMap<NodeId, u64>,
     /// The byte ranges in leaving sectors that several extents share.
     overlaps: Overlaps,
+    /// Further sectors were chosen after `overlaps` were found.
+    lacks_overlaps: bool,
 }
 
 impl PrunePreview {
@@ -111,7 +122,11 @@ impl PrunePreview {
 
     /// Whether so much is dropped that it needs the owner's consent. Unneeded data was judged when it was forgotten.
     pub fn is_much(&self) -> bool {
-        self.of_leaving(|s| s.dead) > self.dead_max()
+        self.of_leaving(|s| self.dead_without_consent(s)) > self.dead_max()
+    }
+
+    fn dead_without_consent(&self, usage: &SectorUsage) -> u64 {
+        if self.erasing.contains(&usage.sector) { 0 } else { usage.dead }
     }
 
     /// True if the targets lack the space to do all of this in one prune.
@@ -130,17 +145,18 @@ impl PrunePreview {
         let dead_max = if may_drop_much { u64::MAX } else { self.dead_max() };
         let room = room.unwrap_or(u64::MAX);
         if !self.followers.is_empty() {
-            let exceeds_a_limit = self.of_leaving(|s| s.dead) > dead_max || self.moved() > room;
+            let exceeds_a_limit = self.of_leaving(|s| self.dead_without_consent(s)) > dead_max || self.moved() > room;
             if exceeds_a_limit {
                 self.leave = &self.leave - &self.followers;
             }
         }
         let mut dead = 0;
+        let mut dead_without_consent = 0;
         let mut moved = 0;
         let mut is_short = false;
         let mut leave = BTreeSet::new();
         for usage in self.sectors.iter().filter(|s| self.leave.contains(&s.sector)) {
-            if dead + usage.dead > dead_max {
+            if dead_without_consent + self.dead_without_consent(usage) > dead_max {
                 continue;
             }
             // A prune that would otherwise free nothing tries this sector anyway. The target's reserve may hold it.
@@ -150,6 +166,7 @@ impl PrunePreview {
                 continue;
             }
             dead += usage.dead;
+            dead_without_consent += self.dead_without_consent(usage);
             moved += usage.live();
             leave.insert(usage.sector);
         }
@@ -158,7 +175,7 @@ impl PrunePreview {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.leave.is_empty() && self.unneeded.is_empty() && self.over == 0
+        self.leave.is_empty() && self.unneeded.is_empty() && self.over == 0 && self.versions_over == 0
     }
 }
 
@@ -184,6 +201,10 @@ struct RepackView {
     held: Vec<(NodeId, Vec<LayerId>)>,
     /// Merging frees nothing, so it may fill no target: half of the least free space.
     merge_space: u64,
+    /// The versions that leave with the next checkpoint. `state` lacks them already.
+    versions_over: usize,
+    /// The paths that the catalogs lose.
+    erased: ErasedPaths,
 }
 
 impl RepackView {
@@ -202,10 +223,27 @@ impl RepackView {
         let unwritable = zone.state().sources_ever().filter(|source| has_targets && lacks_target(zone, source));
         let unwritable = unwritable.map(|source| source.id).collect();
         let mut state = zone.state().clone();
+        let leaving = versions::over(&state);
+        let versions_over = state.versions_named(&Vec::from_iter(leaving.iter().copied())).len();
+        state.remove_tasks(&leaving);
         state.drop_baseless_compactions(&retention_policy::over(zone.state()));
         let unavailable = UnavailableTargets::of(zone);
         let home = zone.home.clone();
-        Self { home, state, opener: zone.opener(), absent, unavailable, free, unwritable, held, merge_space }
+        let opener = zone.opener();
+        let erased = ErasedPaths::default();
+        Self { home, state, opener, absent, unavailable, free, unwritable, held, merge_space, versions_over, erased }
+    }
+
+    fn catalogs(&self) -> Catalogs<'_> {
+        Catalogs { home: &self.home, state: &self.state, opener: &self.opener }
+    }
+
+    /// The runs that must stay as they are.
+    fn fixed_runs<'r>(&self, runs: &'r LayerRuns, unavailable: &UnavailableTargets) -> Vec<&'r LayerRun> {
+        let closed = self.closed(runs);
+        let (mut layers, _) = self.layers_fixed_for_targets(runs, unavailable);
+        layers.extend(self.held_layers());
+        runs.runs.iter().filter(|run| closed.contains(&run.source) || run.has_any_of(&layers)).collect()
     }
 
     /// The path with which the names of a source's tar members begin.
@@ -272,10 +310,13 @@ impl RepackView {
         &self,
         run: &LayerRun,
     ) -> Result<impl Iterator<Item = Result<CatalogLine, CatalogError>> + Send + 'static, ZoneError> {
-        let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
+        let catalogs = self.catalogs();
         let is_full = run.full;
         let shadowed = ShadowedPaths::of(catalogs, run)?;
-        Ok(catalogs.entries(&run.layers)?.lines().filter(move |line| match line {
+        let erased = self.erased.of(run.source);
+        let lines = catalogs.entries(&run.layers)?.lines();
+        let unerased = lines.filter_map(move |line| line.map(|line| erased.instead_of(line)).transpose());
+        Ok(unerased.filter(move |line| match line {
             // A full layer needs no lines for deleted paths.
             Ok(CatalogLine::Gone(_)) => !is_full,
             Ok(line) => !shadowed.hides(line),
@@ -300,9 +341,36 @@ pub fn was_last_prune_refused(state: &State) -> bool {
     last.state == CheckpointState::Abandoned && last.has_finished_tasks()
 }
 
-/// Chooses the sectors to empty, as far as all targets that need their content can take it now. Only for a large gain,
-/// and with no checkpoint to delete, does a prune wait for rotating disks instead.
+/// Chooses the sectors to empty. The estimates of dead bytes miss a small file, so for an erasure, and if no waste is
+/// allowed, the sectors themselves are examined too.
 fn choose(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePreview, ZoneError> {
+    let mut preview = choose_by_estimate(view, runs, max_waste)?;
+    preview.versions_over = view.versions_over;
+    if max_waste > 0 && view.erased.is_empty() {
+        return Ok(preview);
+    }
+    let fixed_layers = view.fixed_runs(runs, &preview.unavailable).into_iter().flat_map(|run| &run.layers);
+    let (fixed, all_known) = view.state.needed_by(fixed_layers);
+    if !all_known {
+        return Ok(preview);
+    }
+    let movable = &BTreeSet::from_iter(preview.sectors.iter().map(|usage| usage.sector)) - &fixed;
+    if !view.erased.is_empty() {
+        preview.erasing = &examine::for_erasure(view, &view.erased)?.holding & &movable;
+        preview.leave.extend(&preview.erasing);
+        preview.followers = &preview.followers - &preview.erasing;
+    }
+    if max_waste == 0 {
+        let with_waste = examine::for_waste(view, runs, &(&movable - &preview.leave))?;
+        preview.leave.extend(with_waste);
+    }
+    preview.lacks_overlaps = true;
+    Ok(preview)
+}
+
+/// Chooses as far as all targets that need the content can take it now. Only for a large gain, and with no checkpoint to
+/// delete, does a prune wait for rotating disks instead.
+fn choose_by_estimate(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePreview, ZoneError> {
     let mut at_once = choose_sectors(view, runs, max_waste, &view.unavailable)?;
     let (fixed, blocked_by) = view.layers_fixed_for_targets(runs, &view.unavailable);
     if blocked_by.is_empty() {
@@ -314,7 +382,7 @@ fn choose(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePre
     let mut later = choose_sectors(view, runs, max_waste, &unavailable)?;
     let gain = later.freed().saturating_sub(at_once.freed());
     let is_worth_it = gain > at_once.freed() && (max_waste == 0 || dead_data::is_worth(gain, later.bytes()));
-    if can_wait && is_worth_it && at_once.over == 0 {
+    if can_wait && is_worth_it && at_once.over == 0 && view.versions_over == 0 {
         // Backups must find space during the wait.
         later.room = Some(later.room.unwrap_or(u64::MAX).min(view.merge_space));
         return Ok(later);
@@ -328,14 +396,20 @@ fn choose(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePre
 
 /// Measures the live content of each sector, and chooses the sectors to empty.
 pub fn outlook(zone: &Zone, max_waste: u8) -> Result<PrunePreview, ZoneError> {
-    let view = RepackView::of(zone);
+    let view = erasure::with_due_paths(RepackView::of(zone));
     choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
 }
 
-/// The preview of a prune after the grace period of these checkpoints, and so of all that were forgotten before them.
-pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Result<PrunePreview, ZoneError> {
+/// The preview of a prune after the grace period of this selection, and so of all that was forgotten before it.
+pub fn outlook_without(zone: &Zone, gone: &Selection, max_waste: u8) -> Result<PrunePreview, ZoneError> {
     let mut view = RepackView::of(zone);
-    let gone = BTreeSet::from_iter(gone);
+    let mut tasks = view.state.in_all_holders(&gone.versions);
+    for checkpoint in view.state.history() {
+        let marked = checkpoint.tasks.iter().filter(|task| task.forgotten.is_some());
+        tasks.extend(marked.map(|task| versions::VersionRef { source: task.source, checkpoint: checkpoint.id }));
+    }
+    view.state.remove_tasks(&tasks);
+    let gone = BTreeSet::from_iter(&gone.checkpoints);
     view.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
     view.state.drop_baseless_compactions(&[]);
     choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)

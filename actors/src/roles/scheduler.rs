@@ -244,7 +244,7 @@ fn schedule(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         did |= try_propose(node, command)?;
     }
     if retention_is_due(node) {
-        did |= retention::apply(&**node)?.forgotten > 0;
+        did |= retention::apply(&**node)? != retention::AppliedRetention::default();
     }
     // Backups come last: nodes are asked for their load, and a dead one costs a timeout.
     let has_begun = backup_queue::step(node)? || begin_scheduled(node)? || begin_repair(node)? || begin_part(node)?;
@@ -262,7 +262,8 @@ fn retention_is_due(node: &Arc<RunningNode>) -> bool {
     if is_dated_ahead {
         return false;
     }
-    node.memory.retention_scan.find(&state, || retention::unkept(&state).goes.pop()).is_some()
+    let due = || Some(retention::unkept(&state).goes).filter(|goes| !goes.is_empty());
+    node.memory.retention_scan.find(&state, due).is_some()
 }
 
 /// On the leader: sets the zone's time back where it was ahead of all clocks.

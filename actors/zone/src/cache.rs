@@ -47,6 +47,9 @@ struct CacheLedger {
     newest_seq: u64,
     deleted_backups: u64,
     write_only: BTreeSet<SourceId>,
+    /// When the last erasure was verified.
+    #[serde(default)]
+    erased_ms: Option<u64>,
     /// The excess that could not be evicted while only `targets` were open.
     stuck_bytes: u64,
     targets: BTreeSet<TargetId>,

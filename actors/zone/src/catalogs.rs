@@ -245,7 +245,7 @@ pub fn accounts_of(state: &State, opener: &SectorOpener, layers: &[LayerId]) -> 
     Ok(SystemAccounts::default())
 }
 
-fn index_of(opener: &SectorOpener, sector: SectorId) -> Result<IndexJson, CatalogError> {
+pub fn index_of(opener: &SectorOpener, sector: SectorId) -> Result<IndexJson, CatalogError> {
     let index = fetch(opener, sector, SectorReader::index_json)?;
     Ok(serde_json::from_slice(&index).map_err(std::io::Error::from)?)
 }

@@ -37,7 +37,8 @@ use crate::records::{
     CheckpointKind, CopyState, LayerPart, MemberState, RebasedChain, RefusedSource, RelayOrigin, Source, SourceMounts,
     TaskStats, TokenScope,
 };
-use crate::retention::retention_policy::RetentionPolicy;
+use crate::retention::retention_policy::{RetentionPolicy, SourceRetention};
+use crate::retention::versions::VersionRef;
 use crate::sources::consistency::ReadOptions;
 use crate::sources::mirrors;
 use crate::sources::target_choice::TargetChoice;
@@ -124,6 +125,13 @@ pub enum Command {
     RemoveSource {
         source: SourceId,
     },
+    /// Gives a folder source another path, with the patterns that it has there.
+    RenameSource {
+        source: SourceId,
+        #[serde(with = "crate::records::path_text")]
+        path: Vec<u8>,
+        excludes: Vec<String>,
+    },
     /// Lets several nodes have sources of one path ([`crate::sources::path_clashes`]).
     SeparateDevices {
         /// Names of nodes outside the zone that sources may belong to. An export has such sources.
@@ -191,6 +199,28 @@ pub enum Command {
     /// Removes the marks of forgotten checkpoints.
     Remember {
         checkpoints: Vec<CheckpointId>,
+    },
+    /// Like [`Command::Forget`], for versions of single sources ([`crate::retention::versions`]).
+    ForgetVersions {
+        versions: Vec<VersionRef>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        now: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<OwnerApproval>,
+    },
+    /// Removes the marks of forgotten versions.
+    RememberVersions {
+        versions: Vec<VersionRef>,
+    },
+    SetSourceRetention {
+        source: SourceId,
+        retention: SourceRetention,
+    },
+    /// Ends [`crate::records::policy::Policy::keeps_whole_checkpoints`].
+    SeparateHistories {},
+    /// Orders or cancels an erasure, or reports its progress ([`crate::retention::erasure`]).
+    Erase {
+        step: crate::retention::erasure::ErasureStep,
     },
     SetTags {
         checkpoint: CheckpointId,

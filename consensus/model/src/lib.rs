@@ -52,6 +52,7 @@ mod tests {
             type_name_of_val(&ids::TokenId::random),
             type_name_of_val(&ids::UserId::random),
             type_name_of_val(&ids::RestoreId::random),
+            type_name_of_val(&ids::ErasureId::random),
             type_name_of_val(&Secret32::random),
             type_name_of_val(&fill_random),
         ] {

@@ -180,6 +180,9 @@ pub struct ZoneRecord {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<crate::retention::alarms::Alarm>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erasures: Vec<crate::retention::erasure::Erasure>,
     /// The sources whose next part is not begun yet, each with its last one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts_due: BTreeMap<SourceId, CheckpointId>,

@@ -325,7 +325,7 @@ fn seen_by_its_sender(before: &[Command], target: TargetId) -> Command {
 
 pub fn rebase(c: u8, s: u8, old: &[u8], new: &[u8]) -> Command {
     let chain = |all: &[u8]| all.iter().map(|l| layer(*l)).collect();
-    let r = RebasedChain { source: source(s), old: chain(old), new: chain(new) };
+    let r = RebasedChain { source: source(s), old: chain(old), new: chain(new), erased: None };
     Command::Rebase { checkpoint: checkpoint(c), chains: vec![r] }
 }
 

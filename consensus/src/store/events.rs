@@ -121,6 +121,12 @@ fn is_a_persons(command: &Command) -> bool {
             | ConfirmRetention { .. }
             | Excuse { .. }
             | Unreferenced { .. }
+            | SetSourceRetention { .. }
+            | SeparateHistories {}
+            | RenameSource { .. }
+            | ForgetVersions { .. }
+            | RememberVersions { .. }
+            | Erase { .. }
             | SetAutoPrune { .. }
             | KeepMoments { .. }
             | AnswerAlarm { .. }

@@ -7,32 +7,37 @@
 //! One stolen device must not be able to erase the history. So a request that shortens the grace period needs the
 //! owner's signature, and rules that keep less wait for it (decision 0391).
 
+pub mod erase;
 mod forget;
 pub mod freed;
+pub mod history;
 mod numbers;
 mod older_half;
 mod owner;
 mod policy;
 pub mod previous_policy;
 pub mod prune;
+mod source_policy;
 pub mod space;
 mod tags;
 pub mod unreferenced;
 
 use std::collections::BTreeSet;
 
-use zoneward_model::commands::Command;
+pub use zoneward_backup::retention::Selection;
+use zoneward_model::commands::{Command, LEVEL};
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_model::retention::retention_policy::{RetentionPolicy, over};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use crate::OpContext;
-use crate::errors::Failure;
+use crate::errors::{Failure, as_conflict, table};
 use crate::notifications::alerts::changes::{self, ChangeKind};
-pub use forget::{ForgetPlan, ForgetRequest, ForgetSelection, can_forget, forget, plan, undelete};
+pub use forget::{ForgetPlan, ForgetRequest, ForgetSelection, can_forget, forget, plan, separate_histories, undelete};
 pub use numbers::{find, find_where, numbers};
 pub use owner::{OwnerKeyPrompt, excuse, owner_word};
 pub use policy::{SetRetention, set};
+pub use source_policy::{SetSourceRetention, set_of_source};
 pub use tags::{TagChange, check_new_tags, check_tags, tag, tag_as_owner, that_was_me};
 
 /// The retention policy that `init` offers.
@@ -56,6 +61,23 @@ fn in_grace(state: &State) -> Vec<CheckpointId> {
     forgotten.map(|c| c.id).filter(|id| !over.contains(id)).collect()
 }
 
+/// The checkpoints and the versions that can still be undeleted.
+fn all_in_grace(state: &State) -> Selection {
+    let all = state.versions_where(|_| true).into_values().flatten();
+    let marked = all.filter(|version| version.task.forgotten.is_some_and(|mark| !mark.is_over(state)));
+    Selection { checkpoints: in_grace(state), versions: marked.map(|version| version.reference()).collect() }
+}
+
+/// Refuses a change that nodes of the previous release could not apply.
+pub(crate) fn require_level(state: &State) -> Result<(), Failure> {
+    if state.feature_level() >= LEVEL {
+        return Ok(());
+    }
+    let failure = Failure::new(table::CHANGE_REFUSED, t!("this needs feature level {LEVEL}"));
+    Err(as_conflict(failure)
+        .help("the zone reaches that level once all nodes run this release. zoneward status lists those that do not"))
+}
+
 /// Brings the zone's trusted time up to date, because grace periods and waits begin at it. A daemon does that by
 /// itself.
 fn advance_trusted_time(cx: &OpContext) -> Result<(), Failure> {
@@ -66,6 +88,7 @@ fn advance_trusted_time(cx: &OpContext) -> Result<(), Failure> {
 fn tell(cx: &OpContext, kind: ChangeKind, ids: &[CheckpointId]) {
     let mut seqs = Vec::from_iter(records(&cx.state(), ids).map(|c| c.seq));
     seqs.sort_unstable();
+    seqs.dedup();
     changes::note(cx, kind, seqs.iter().map(u64::to_string).collect());
 }
 

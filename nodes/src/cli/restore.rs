@@ -77,8 +77,9 @@ pub struct VersionsArgs {
 pub struct DiffArgs {
     /// First checkpoint: latest, a number, an id, an id prefix or a time. CP:PATH selects a path in it
     pub from: OsString,
-    /// Second checkpoint, in the same form. If the two paths differ, they are compared with each other
-    pub to: OsString,
+    /// Second checkpoint, in the same form. If the two paths differ, they are compared with each other [default:
+    /// show how the first one differs from the previous version]
+    pub to: Option<OsString>,
     /// Absolute path to compare, with everything below it [default: everything]
     pub path: Option<PathBuf>,
     #[command(flatten)]

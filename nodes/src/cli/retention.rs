@@ -1,5 +1,8 @@
 //! Arguments of the commands that keep and forget checkpoints.
 
+use std::ffi::OsString;
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 use zoneward_backup::repack::MAX_WASTE;
 
@@ -38,6 +41,9 @@ pub struct ForgetArgs {
     /// does not keep]
     #[arg(conflicts_with = "KeepArgs", value_parser = super::values::lower)]
     pub checkpoints: Vec<String>,
+    /// Forget only the versions of this source: its path, NODE:PATH or id. All other sources keep theirs
+    #[arg(long, value_name = "SOURCE")]
+    pub source: Option<OsString>,
     /// Forget the checkpoints. Without this, they are only listed
     #[arg(long)]
     pub apply: bool,
@@ -45,8 +51,12 @@ pub struct ForgetArgs {
     pub keep: KeepArgs,
     /// Forget the older half of each source's checkpoints, to free space. Checkpoints that the retention policy keeps
     /// by tag are still kept
-    #[arg(long, conflicts_with_all = ["KeepArgs", "checkpoints"])]
+    #[arg(long, conflicts_with_all = ["KeepArgs", "checkpoints", "source"])]
     pub older_half: bool,
+    /// After an upgrade: forget the versions that are kept only because a removed source shares their checkpoints, and
+    /// let the retention policy do that from now on
+    #[arg(long, conflicts_with_all = ["KeepArgs", "checkpoints", "source", "older_half"])]
+    pub separate_sources: bool,
     /// Confirm as the owner (asks for the passphrase). Required to delete a large amount at once, or the last verified
     /// checkpoint of a source
     #[arg(long, requires = "apply")]
@@ -61,6 +71,29 @@ pub struct UndeleteArgs {
     /// Checkpoints to undelete: numbers, ranges such as 7..90, ids or id prefixes
     #[arg(required = true, value_parser = super::values::lower)]
     pub checkpoints: Vec<String>,
+    /// Undelete only the versions of this source: its path, NODE:PATH or id
+    #[arg(long, value_name = "SOURCE")]
+    pub source: Option<OsString>,
+}
+
+#[derive(Debug, Args)]
+pub struct EraseArgs {
+    /// Files, folders or sources to erase: PATH or NODE:PATH
+    #[arg(required_unless_present_any = ["status", "undo"])]
+    pub paths: Vec<PathBuf>,
+    /// Exclude the paths, and erase them after the grace period (asks for the passphrase). Without this, only show what
+    /// would be erased
+    #[arg(long)]
+    pub apply: bool,
+    /// Skip the grace period. This cannot be undone
+    #[arg(long, requires = "apply")]
+    pub now: bool,
+    /// Show how far each erasure is, on each target. Exits with 3 while one is not complete
+    #[arg(long, conflicts_with_all = ["paths", "apply", "undo"])]
+    pub status: bool,
+    /// Cancel the erasure of these paths during its grace period [default: all erasures]
+    #[arg(long, conflicts_with = "apply")]
+    pub undo: bool,
 }
 
 #[derive(Debug, Args)]
@@ -85,6 +118,15 @@ pub enum RetentionCommand {
     Set {
         #[command(flatten)]
         keep: KeepArgs,
+        /// Set the policy of this source only: its path, NODE:PATH or id
+        #[arg(long, value_name = "SOURCE", conflicts_with_all = ["keep_moments", "prune", "grace"])]
+        source: Option<OsString>,
+        /// Let the source use the zone's policy again
+        #[arg(long, requires = "source", conflicts_with = "KeepArgs")]
+        inherit: bool,
+        /// Keep every version of the source, whatever the zone's policy is
+        #[arg(long, requires = "source", conflicts_with_all = ["KeepArgs", "inherit"])]
+        keep_all: bool,
         /// How long to keep every recovery point of a continuous source. The rest of the policy is unchanged
         /// [initially: 7d]
         #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
@@ -101,7 +143,7 @@ pub enum RetentionCommand {
         #[arg(long)]
         owner: bool,
     },
-    /// Remove the retention policy. All checkpoints are then kept
+    /// Remove the zone's retention policy. Sources without their own then keep all checkpoints
     Clear,
 }
 

@@ -28,6 +28,18 @@ pub enum SourceCommand {
         #[command(flatten)]
         settings: SourceArgs,
     },
+    /// List the versions of a source, with their changes and why each is kept
+    History {
+        /// Path, NODE:PATH or id of the source
+        source: OsString,
+    },
+    /// Tell the zone that a folder was moved or renamed. The sources in it keep their versions and settings
+    Move {
+        /// Old path or NODE:PATH of a source, or of a folder above sources
+        from: PathBuf,
+        /// New path. Move the folder there first
+        to: PathBuf,
+    },
     /// Import old backups from restic, BorgBackup or rsnapshot, keeping their dates. Each must be a folder, so mount or
     /// extract them first
     Import(ImportArgs),

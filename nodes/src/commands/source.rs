@@ -2,6 +2,7 @@
 
 mod consent;
 mod forget_keys;
+mod history;
 mod import;
 mod lookup;
 mod notes;
@@ -13,10 +14,14 @@ use std::path::Path;
 
 use zoneward_base::message::Text;
 use zoneward_model::records::Source;
+use zoneward_model::retention::retention_policy::SourceRetention;
 use zoneward_model::sources::consistency::SnapshotKind;
 use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::i18n::next_commands;
+use zoneward_ops::paths::stored_names::typed;
+use zoneward_ops::retention::history::source_name;
+use zoneward_ops::retention::previous_policy::options;
 use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
 use zoneward_ops::text::units::{show_path, shown, span};
 use zoneward_sectors::ids::SourceId;
@@ -35,9 +40,12 @@ pub(super) use remembered::{UNREADABLE, put_back, remember};
 pub(super) use request::{patterns, settings, with_pattern_files};
 
 pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, Failure> {
-    let mut zone = open(g)?;
+    let mut zone =
+        if matches!(command, SourceCommand::History { .. }) { super::reading::browse::to_look(g)? } else { open(g)? };
     let said = match command {
         SourceCommand::Ls => None,
+        SourceCommand::History { source } => return history::history(out, &zone, &source),
+        SourceCommand::Move { from, to } => Some(move_folder(g, &mut zone, &from, &to)?),
         SourceCommand::Import(a) => return import::import(g, out, zone, &a),
         SourceCommand::Add { preset: Some(preset), settings, .. } => {
             add_preset(g, out, &mut zone, preset, settings)?;
@@ -106,6 +114,23 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
     Ok(0)
 }
 
+fn move_folder(g: &GlobalArgs, zone: &mut Zone, from: &Path, to: &Path) -> Result<Text, Failure> {
+    let (device, old_path) = typed(zone, from)?;
+    let node = device.unwrap_or(zone.node());
+    let (new_device, to) = typed(zone, to)?;
+    if new_device.is_some_and(|device| device != node) {
+        return Err(Failure::new(table::CHANGE_REFUSED, "this command does not move a source to another node")
+            .help("zoneward source set PATH --node NAME"));
+    }
+    let from = match find_source(zone, from.as_os_str()).ok().and_then(|id| zone.state().sources.get(&id)) {
+        Some(source) if source.is_on(node) => source.path.clone(),
+        _ => old_path,
+    };
+    let moved = operate(g, zone, |cx| sources::move_folder(cx, &sources::MoveFolder { node, from, to }))?;
+    let names = moved.iter().map(|id| source_name(zone.state(), *id));
+    Ok(t!("moved with all versions and settings: {}", Text::join(names, ", ")))
+}
+
 fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
     let state = zone.state();
     let me = zone.node();
@@ -123,7 +148,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
         "continuous": s.continuous, "kind": state.kind_name(s), "command": s.reading.command, "from": s.reading.from, "password_file": s.reading.password_file,
-        "expect_every_s": s.expect_every_s, "auto_drill": s.has_auto_drill(), "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
+        "retention": state.policy.retention_of(s.id), "expect_every_s": s.expect_every_s, "auto_drill": s.has_auto_drill(), "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
     })).collect::<Vec<_>>()}));
     for s in all {
         let copies = state.copies_wanted(s);
@@ -136,6 +161,11 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         }
         if !s.targets.is_empty() {
             out.row(t!("      only on these targets: {}", Text::join(state.target_names(&s.targets).iter(), ", ")));
+        }
+        match state.policy.retention_of(s.id) {
+            SourceRetention::Inherit => {}
+            SourceRetention::KeepAll => out.row("      keeps all its versions"),
+            SourceRetention::Rules(rules) => out.row(t!("      has its own retention policy: {}", options(rules))),
         }
         if s.continuous {
             out.row("      continuous: a running daemon records each change");

@@ -1,5 +1,6 @@
 //! The commands for targets, and for what is stored on them.
 
+pub(crate) mod erase;
 pub(crate) mod forget;
 pub(crate) mod prune;
 pub(crate) mod sector;

@@ -195,6 +195,10 @@ id!(
     /** A restore that a node was asked for. */
     RestoreId
 );
+id!(
+    /** An order to erase paths from all backups. */
+    ErasureId
+);
 
 /// A SHA-256 digest, written as 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -19,6 +19,7 @@ use zoneward_zone::home::{HomeFile, StateDir, files, io_at};
 use zoneward_zone::util::log::dropped;
 
 use super::awaited_copies::UnavailableTargets;
+use super::erased_paths::ErasedPaths;
 use super::runs::{LayerRun, LayerRuns};
 use crate::packing::chunk_index;
 
@@ -36,6 +37,9 @@ pub(super) struct PrunePlan {
     /// The targets that were unavailable at first. The prune waits at its end for one that leaves later.
     #[serde(default)]
     pub unavailable: UnavailableTargets,
+    /// The paths that all catalogs of their sources lose.
+    #[serde(default)]
+    pub erased: ErasedPaths,
     /// The new layer of each run that was begun.
     pub layers: Vec<(LayerRun, LayerId)>,
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::records::{Checkpoint, Layer, RebasedChain, Rewrite, State, TaskStats};
+use zoneward_model::retention::erasure::ErasedTotals;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
@@ -24,15 +25,16 @@ use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::{Catalogs, above_of, accounts_of};
+use zoneward_zone::catalogs::{above_of, accounts_of};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::now_ms;
 
 use super::choice::count_run;
+use super::erased_paths::{self, ErasedPaths};
 use super::plan::{self, PrunePlan};
 use super::prune_yield::{PriorityFlag, await_packer};
 use super::runs::{LayerRun, LayerRuns};
-use super::{RepackView, choose, staying};
+use super::{RepackView, choose, erasure, staying};
 use crate::copies::target_capacity::target_error;
 use crate::packing::orphans;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
@@ -191,6 +193,7 @@ fn new_plan(
         backups,
         absent,
         unavailable,
+        erased: ErasedPaths::default(),
         layers: Vec::new(),
     };
     let Some(max_waste) = wish.max_waste else { return Ok((plan, Some(Overlaps::default()))) };
@@ -199,7 +202,8 @@ fn new_plan(
     plan.is_part = outlook.limit(wish.much, outlook.room);
     plan.unavailable = outlook.unavailable;
     plan.leave = outlook.leave;
-    Ok((plan, Some(outlook.overlaps)))
+    plan.erased = view.erased.clone();
+    Ok((plan, if outlook.lacks_overlaps { None } else { Some(outlook.overlaps) }))
 }
 
 /// Does the work of these sources of a synthetic checkpoint.
@@ -218,7 +222,7 @@ fn rewrite(
         await_packer(zone, &progress.stop)?;
         demand_sectors(zone, checkpoint)?;
     }
-    let view = RepackView::of(zone);
+    let view = erasure::with_due_paths(RepackView::of(zone));
     let (plan, overlaps) = match PrunePlan::load(&zone.home, checkpoint) {
         Some(plan) => (plan, None),
         None if has_sealed_lately(&view.state, checkpoint) && would_drop_layers(&view, checkpoint, sources) => {
@@ -274,8 +278,18 @@ impl Rewriter<'_> {
     fn pass(&mut self, zone: &mut Zone, mut view: RepackView) -> Result<Vec<RebasedChain>, ZoneError> {
         view.held.retain(|(device, _)| self.plan.absent.contains(device));
         view.unavailable = self.plan.unavailable.clone();
+        view.erased = self.plan.erased.clone();
         let runs = self.plan.runs(&view.state);
-        let chosen = self.choose(&view, &runs);
+        let mut removed = BTreeMap::new();
+        for (at, run) in runs.runs.iter().enumerate().filter(|(_, run)| self.sources.contains(&run.source)) {
+            removed.insert(at, erased_paths::removed_lines(view.catalogs(), &view.erased, run)?);
+        }
+        removed.retain(|_, lines| !lines.is_empty());
+        let chosen = self.choose(&view, &runs, |at| removed.contains_key(&at));
+        // A layer that kept an erased path would show its old entry in the checkpoints of later layers.
+        if removed.keys().any(|at| !chosen.contains_key(at)) {
+            return Err(ZoneError::Sector(LACKS.into()));
+        }
         // The zone drops a layer that has no part when its lease ends.
         self.plan.layers.retain(|(_, layer)| view.state.layers.contains_key(layer));
         let mut begun: HashMap<LayerRun, LayerId> = self.plan.layers.iter().cloned().collect();
@@ -324,17 +338,22 @@ impl Rewriter<'_> {
             self.write_group(zone, &view, group, &todo)?;
             self.written.extend(todo.iter().map(|t| t.layer));
         }
-        Ok(rebased(&runs, &new_layers))
+        Ok(rebased(&runs, &new_layers, &erased_paths::totals(&runs, &removed)))
     }
 
     /// The runs to rewrite, by their position.
-    fn choose<'r>(&self, view: &RepackView, runs: &'r LayerRuns) -> BTreeMap<usize, &'r LayerRun> {
+    fn choose<'r>(
+        &self,
+        view: &RepackView,
+        runs: &'r LayerRuns,
+        has_erased_lines: impl Fn(usize) -> bool,
+    ) -> BTreeMap<usize, &'r LayerRun> {
         let mut chosen = free_runs(view, runs, self.sources);
-        chosen.retain(|_, run| {
+        chosen.retain(|at, run| {
             let mut layers = run.layers.iter().filter_map(|id| view.state.layers.get(id));
             let has_content_to_move = layers.any(|layer| may_need_any(layer, &self.plan.leave));
             let has_layers_to_merge = !self.is_prune && run.layers.len() > 1;
-            has_content_to_move || has_layers_to_merge
+            has_content_to_move || has_layers_to_merge || has_erased_lines(*at)
         });
         chosen
     }
@@ -421,8 +440,7 @@ fn lines_left(
     if let Some(layer) = view.state.layers.get(&todo.layer)
         && let Some(at) = layer.parts.iter().rposition(|part| part.entries > 0)
     {
-        let catalogs = Catalogs { home: &view.home, state: &view.state, opener: &view.opener };
-        for line in catalogs.parts(layer, vec![at], None) {
+        for line in view.catalogs().parts(layer, vec![at], None) {
             last_sealed = Some(line?);
         }
     }
@@ -458,7 +476,11 @@ fn task_of(view: &RepackView, todo: &PendingRun) -> PackTask {
 }
 
 /// The chains that change if the runs at these positions are replaced by these layers.
-fn rebased(runs: &LayerRuns, replaced: &HashMap<usize, LayerId>) -> Vec<RebasedChain> {
+fn rebased(
+    runs: &LayerRuns,
+    replaced: &HashMap<usize, LayerId>,
+    erased: &HashMap<usize, ErasedTotals>,
+) -> Vec<RebasedChain> {
     let mut chains = Vec::new();
     for (source, old, path) in &runs.chains {
         let mut new = Vec::new();
@@ -469,7 +491,8 @@ fn rebased(runs: &LayerRuns, replaced: &HashMap<usize, LayerId>) -> Vec<RebasedC
             }
         }
         if new != *old {
-            chains.push(RebasedChain { source: *source, old: old.clone(), new });
+            let erased = path.last().and_then(|last| erased.get(last)).copied();
+            chains.push(RebasedChain { source: *source, old: old.clone(), new, erased });
         }
     }
     chains

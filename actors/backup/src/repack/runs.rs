@@ -84,6 +84,19 @@ impl LayerRuns {
                 known.insert(chain.clone());
             }
         }
+        Self::of_sources(chains)
+    }
+
+    /// The runs of some of the chains of another value.
+    pub fn of_chains<'a>(chains: impl Iterator<Item = &'a (SourceId, Vec<LayerId>, Vec<usize>)>) -> Self {
+        let mut by_source: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>> = BTreeMap::new();
+        for (source, chain, _) in chains {
+            by_source.entry(*source).or_default().insert(chain.clone());
+        }
+        Self::of_sources(by_source)
+    }
+
+    fn of_sources(chains: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>>) -> Self {
         let mut out = Self::default();
         for (source, chains) in chains {
             out.add(source, chains);

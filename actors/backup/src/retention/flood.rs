@@ -6,6 +6,7 @@
 //! so the policy can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use
 //! today's policy, so neither a new policy nor a `forget` looks like a flood.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
@@ -15,7 +16,8 @@ use zoneward_model::retention::retention_policy::RetentionPolicy;
 use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::SourceId;
 
-use super::{HOUR_MS, REPAIR, judge_series};
+use super::series::{HOUR_MS, judge_series};
+use super::{Policies, REPAIR};
 
 /// The days that are compared with today. The usual grace period is as long.
 const DAYS_BACK: u64 = 7;
@@ -28,12 +30,10 @@ const NUMBERS_MAX: usize = 100;
 
 /// The forgotten backups of each source that has lost half of its days to new backups: one for each day, by number.
 pub fn pushed_out(state: &State) -> Vec<u64> {
-    let former = state.policy.former.rules.iter().flat_map(|former| &former.value);
-    let rules = Vec::from_iter(state.policy.retention.iter().chain(former).cloned());
-    if rules.is_empty() {
+    if !Policies::of(&state.policy).has_rules() && state.policy.former.is_empty() {
         return Vec::new();
     }
-    let mut of_sources: BTreeMap<SourceId, Vec<&Checkpoint>> = BTreeMap::new();
+    let mut of_sources: BTreeMap<SourceId, Vec<Cow<'_, Checkpoint>>> = BTreeMap::new();
     for checkpoint in state.complete() {
         let is_compaction_or_repair = checkpoint.tags.contains(FOLD) || checkpoint.tags.contains(REPAIR);
         // These push out no other backup.
@@ -41,14 +41,26 @@ pub fn pushed_out(state: &State) -> Vec<u64> {
             continue;
         }
         for task in checkpoint.tasks.iter().filter(|task| task.state == TaskState::Done && task.stats.is_whole()) {
-            of_sources.entry(task.source).or_default().push(checkpoint);
+            // A forgotten version counts like a forgotten checkpoint. `undelete` brings back both.
+            let mut reading = Cow::Borrowed(checkpoint);
+            if task.forgotten.is_some() {
+                reading.to_mut().forgotten = task.forgotten;
+            }
+            of_sources.entry(task.source).or_default().push(reading);
         }
     }
     let now_ms = state.zone.as_ref().map_or(0, |zone| zone.credit_ms);
     // Sources that are always read together are judged once.
-    let mut seen = BTreeSet::new();
-    of_sources.retain(|_, series| seen.insert(Vec::from_iter(series.iter().map(|c| c.seq))));
-    let all = BTreeSet::from_iter(of_sources.values().flat_map(|series| lost_days(series, &rules, now_ms)));
+    let mut seen = Vec::new();
+    let mut all = BTreeSet::new();
+    for (source, series) in &of_sources {
+        let rules = Vec::from_iter(state.policy.rules_in_force(*source).into_iter().flatten().cloned());
+        let case = (Vec::from_iter(series.iter().map(|c| (c.seq, c.forgotten))), rules);
+        if !case.1.is_empty() && !seen.contains(&case) {
+            all.extend(lost_days(&Vec::from_iter(series.iter().map(Cow::as_ref)), &case.1, now_ms));
+            seen.push(case);
+        }
+    }
     all.into_iter().take(NUMBERS_MAX).collect()
 }
 

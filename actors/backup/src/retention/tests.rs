@@ -2,6 +2,11 @@ use zoneward_base::message::Text;
 use zoneward_model::records::CheckpointState;
 use zoneward_sectors::ids::{LayerId, NodeId};
 
+use zoneward_model::records::{Checkpoint, CheckpointKind, Task, TaskState};
+use zoneward_model::sources::continuous::FOLD;
+use zoneward_sectors::ids::SourceId;
+
+use super::series::HOUR_MS;
 use super::*;
 
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -24,6 +29,7 @@ pub(super) fn checkpoint(n: u8, started_ms: u64, credit_ms: u64) -> Checkpoint {
         stamped_ms: None,
         rewrite: None,
         interrupted: false,
+        forgotten_sources: Default::default(),
         folds: Vec::new(),
         taken_ms: None,
     }
@@ -33,9 +39,13 @@ fn state(all: Vec<Checkpoint>) -> State {
     State { checkpoints: all.into_iter().map(|c| (c.id, c)).collect(), ..State::default() }
 }
 
+fn selection(checkpoints: Vec<CheckpointId>) -> Selection {
+    Selection { checkpoints, versions: Vec::new() }
+}
+
 /// Numbers of those that are kept, newest first.
 fn kept(state: &State, rules: &RetentionPolicy) -> Vec<u8> {
-    let judged = judge(state, rules, &TimeZone::UTC);
+    let judged = judge(state, &Policies::given(state, rules.clone()), &TimeZone::UTC);
     judged.into_iter().filter(|j| !j.reasons.is_empty()).map(|j| j.id.0[0]).collect()
 }
 
@@ -145,7 +155,14 @@ fn a_source_that_is_away_or_removed_keeps_its_history_under_each_rule() {
             assert_eq!(first.iter().filter(|n| **n < 30).collect::<Vec<_>>(), [&9, &6], "{rules:?}");
             s.checkpoints.retain(|id, _| first.contains(&id.0[0]));
             assert_eq!(kept(&s, &rules), first, "a second run forgets nothing more");
-            assert_eq!(judge(&s, &rules, &TimeZone::UTC).last().unwrap().reasons.contains(&REMOVED), is_removed);
+            assert_eq!(
+                judge(&s, &Policies::given(&s, rules.clone()), &TimeZone::UTC)
+                    .last()
+                    .unwrap()
+                    .reasons
+                    .contains(&REMOVED),
+                is_removed
+            );
         }
     }
 }
@@ -168,7 +185,7 @@ fn tags_keep_and_the_forgotten_are_not_judged_again() {
     let gone = zoneward_model::records::Forgotten { at_ms: 1, credit_ms: 1, now: false };
     s.checkpoints.get_mut(&CheckpointId([7; 16])).unwrap().forgotten = Some(gone);
     assert_eq!(kept(&s, &rules), [40]);
-    assert_eq!(judge(&s, &rules, &TimeZone::UTC).len(), 39);
+    assert_eq!(judge(&s, &Policies::given(&s, rules.clone()), &TimeZone::UTC).len(), 39);
 }
 
 /// Whoever stamps checkpoints with days to come must not push the good ones out.
@@ -238,9 +255,15 @@ fn within_the_limits_the_oldest_go_and_only_much_waits_for_a_person() {
     let (due, much) = (ids(&[1, 2, 3, 4, 5]), RetentionHold::Much { gone: 4, of: 10 });
     let checked =
         |goes: &[CheckpointId]| goes.contains(&due[1]).then_some(RetentionHold::LastVerified(SourceId([1; 16])));
-    assert_eq!(within_limits(&due, &checked), ExpiredCheckpoints { goes: ids(&[1, 3, 4, 5]), waits: None });
+    assert_eq!(
+        within_limits(&selection(due.clone()), &|goes| checked(&goes.checkpoints)),
+        ExpiredCheckpoints { goes: selection(ids(&[1, 3, 4, 5])), waits: None }
+    );
     let both = |goes: &[CheckpointId]| checked(goes).or((goes.len() > 2).then(|| much.clone()));
-    assert_eq!(within_limits(&due, &both), ExpiredCheckpoints { goes: ids(&[1, 3]), waits: Some((3, much.clone())) });
+    assert_eq!(
+        within_limits(&selection(due), &|goes| both(&goes.checkpoints)),
+        ExpiredCheckpoints { goes: selection(ids(&[1, 3])), waits: Some((3, much.clone())) }
+    );
 }
 
 #[test]

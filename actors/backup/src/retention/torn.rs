@@ -23,12 +23,15 @@ struct Search<'a> {
     seen: BTreeSet<TornPath<'a>>,
 }
 
-/// The positions of the checkpoints with the last intact versions. `all` has the newest first.
-pub(super) fn last_intact(all: &[&Checkpoint], is_kept: impl Fn(usize) -> bool) -> BTreeSet<usize> {
+/// The positions of the checkpoints with the last intact versions, each with its source. `all` has the newest first.
+pub(super) fn last_intact(
+    all: &[&Checkpoint],
+    is_kept: impl Fn(usize, SourceId) -> bool,
+) -> BTreeSet<(usize, SourceId)> {
     let mut searches: BTreeMap<SourceId, Search<'_>> = BTreeMap::new();
     let mut needed = BTreeSet::new();
     for (at, checkpoint) in all.iter().enumerate() {
-        for task in &checkpoint.tasks {
+        for task in checkpoint.tasks.iter().filter(|task| task.forgotten.is_none()) {
             // A compaction's figures do not show which of its files are torn.
             if let Some(search) = searches.get_mut(&task.source)
                 && !search.pending.is_empty()
@@ -38,10 +41,10 @@ pub(super) fn last_intact(all: &[&Checkpoint], is_kept: impl Fn(usize) -> bool) 
                 let before = search.pending.len();
                 search.pending.retain(|path| !is_intact(task, &torn, *path));
                 if search.pending.len() < before {
-                    needed.insert(at);
+                    needed.insert((at, task.source));
                 }
             }
-            if task.stats.unsteady > 0 && is_kept(at) {
+            if task.stats.unsteady > 0 && is_kept(at, task.source) {
                 let search = searches.entry(task.source).or_default();
                 search.pending.extend(torn_in(task).into_iter().filter(|path| search.seen.insert(*path)));
             }

@@ -77,6 +77,7 @@ impl BackupReport {
         self.sectors += next.sectors;
         self.stored_bytes += next.stored_bytes;
         self.retention.forgotten += next.retention.forgotten;
+        self.retention.forgotten_versions += next.retention.forgotten_versions;
         self.settled.add(next.settled);
     }
 }

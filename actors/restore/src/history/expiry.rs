@@ -8,11 +8,13 @@ use std::collections::HashMap;
 
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
-use zoneward_backup::retention::{IMPORTED, judge_by_policy};
-use zoneward_model::records::{Checkpoint, State};
+use zoneward_backup::retention::{IMPORTED, JudgedCheckpoint, NO_POLICY, Policies, REMOVED, judge};
+use zoneward_model::records::{Checkpoint, State, Task};
 use zoneward_model::retention::retention_policy::{PINNED_MS, RetentionPolicy};
+use zoneward_model::sources::path_clashes::bare;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::paths::is_within;
 
 /// Shortest first. All assume that the policy is unchanged, and that nobody forgets a checkpoint manually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,47 +49,65 @@ impl Expiry {
     }
 }
 
-pub(super) struct RetentionOutlook {
+pub(super) struct RetentionOutlook<'a> {
+    state: &'a State,
+    policies: Policies,
     grace_ms: u64,
+    now_ms: u64,
+    zone: TimeZone,
     /// Empty without a retention policy.
-    judged: HashMap<CheckpointId, Expiry>,
+    judged: HashMap<CheckpointId, JudgedCheckpoint>,
 }
 
-impl RetentionOutlook {
-    pub fn of_now(state: &State) -> Self {
+impl<'a> RetentionOutlook<'a> {
+    pub fn of_now(state: &'a State) -> Self {
         Self::at(state, now_ms(), &TimeZone::system())
     }
 
-    fn at(state: &State, now_ms: u64, zone: &TimeZone) -> Self {
-        let grace_ms = u64::from(state.policy.grace_s) * 1000;
-        let Some(rules) = &state.policy.retention else { return Self { grace_ms, judged: HashMap::new() } };
-        let kept_for = |checkpoint: &Checkpoint, reason: &str| match reason {
+    fn at(state: &'a State, now_ms: u64, zone: &TimeZone) -> Self {
+        let policies = Policies::of(&state.policy);
+        let judged = if policies.has_rules() { judge(state, &policies, zone) } else { Vec::new() };
+        let judged = judged.into_iter().map(|verdict| (verdict.id, verdict)).collect();
+        Self { state, policies, grace_ms: u64::from(state.policy.grace_s) * 1000, now_ms, zone: zone.clone(), judged }
+    }
+
+    /// How long a checkpoint keeps this name: as long as it keeps the innermost source that has it.
+    pub fn of(&self, c: &Checkpoint, name: &[u8]) -> Expiry {
+        let depth = |task: &Task| {
+            let source = self.state.source_ever(task.source)?;
+            is_within(bare(name), &source.path).then_some(source.path.len())
+        };
+        let Some(deepest) = c.tasks.iter().filter_map(depth).max() else { return self.of_task(c, None) };
+        let innermost = c.tasks.iter().filter(|task| depth(task) == Some(deepest));
+        innermost.map(|task| self.of_task(c, Some(task))).min().unwrap_or(Expiry::NoEnd)
+    }
+
+    /// Without a task, for the checkpoint itself.
+    fn of_task(&self, c: &Checkpoint, task: Option<&Task>) -> Expiry {
+        let marks = c.forgotten.into_iter().chain(task.and_then(|task| task.forgotten));
+        if let Some(ms) = marks.map(|f| f.at_ms.saturating_add(if f.now { 0 } else { self.grace_ms })).min() {
+            return Expiry::Forgotten(ms);
+        }
+        let rules = task.map_or(self.policies.zone.as_ref(), |task| self.policies.rules_of(task.source));
+        let Some((verdict, rules)) = self.judged.get(&c.id).zip(rules) else { return Expiry::NoEnd };
+        let reasons = match task {
+            Some(task) => verdict.reasons_for(&self.policies, task.source).collect(),
+            None => verdict.reasons.clone(),
+        };
+        let kept_for = |reason: &str| match reason {
             "newest" => Expiry::WhileNewest,
             // No newer backup of a removed source will come.
-            "tag" | "removed source" | IMPORTED => Expiry::NoEnd,
-            _ => match safe_until(checkpoint.date_ms(), reason, rules, (now_ms, zone)) {
-                Some(ms) if ms > now_ms => Expiry::AtLeast(ms.saturating_add(grace_ms)),
+            "tag" | REMOVED | IMPORTED | NO_POLICY => Expiry::NoEnd,
+            _ => match safe_until(c.date_ms(), reason, rules, (self.now_ms, &self.zone)) {
+                Some(ms) if ms > self.now_ms => Expiry::AtLeast(ms.saturating_add(self.grace_ms)),
                 _ => Expiry::UntilReplaced,
             },
         };
-        let mut judged = HashMap::new();
-        for verdict in judge_by_policy(state, rules, zone) {
-            let Some(checkpoint) = state.checkpoints.get(&verdict.id) else { continue };
-            let longest = verdict.reasons.iter().map(|reason| kept_for(checkpoint, reason)).max();
-            judged.insert(verdict.id, longest.unwrap_or(Expiry::UntilReplaced));
-        }
-        Self { grace_ms, judged }
-    }
-
-    pub fn of(&self, c: &Checkpoint) -> Expiry {
-        match c.forgotten {
-            Some(f) => Expiry::Forgotten(f.at_ms.saturating_add(if f.now { 0 } else { self.grace_ms })),
-            None => self.judged.get(&c.id).copied().unwrap_or(Expiry::NoEnd),
-        }
+        reasons.into_iter().map(kept_for).max().unwrap_or(Expiry::UntilReplaced)
     }
 }
 
-/// The time before which a reason of [`judge_by_policy`] cannot end. A rule for N periods needs N newer ones to push
+/// The time before which a reason of [`judge`] cannot end. A rule for N periods needs N newer ones to push
 /// one out.
 fn safe_until(started_ms: u64, reason: &str, rules: &RetentionPolicy, (now_ms, zone): (u64, &TimeZone)) -> Option<u64> {
     let at = Timestamp::from_millisecond(started_ms.try_into().ok()?).ok()?.to_zoned_datetime(zone.clone());
@@ -153,9 +173,10 @@ mod tests {
             for seq in 1..60 {
                 let now_ms = (500_000 + seq * hours) * HOUR_MS + 600_000;
                 back_up(&mut state, seq, now_ms);
-                let outlook = RetentionOutlook::at(&state, now_ms, &zone);
-                for j in judge_by_policy(&state, &rules, &zone) {
-                    let kept = outlook.of(&state.checkpoints[&j.id]);
+                let before = state.clone();
+                let outlook = RetentionOutlook::at(&before, now_ms, &zone);
+                for j in judge(&state, &Policies::of(&state.policy), &zone) {
+                    let kept = outlook.of(&state.checkpoints[&j.id], b"/");
                     assert_eq!(kept == Expiry::WhileNewest, state.checkpoints[&j.id].seq == seq);
                     if let Expiry::AtLeast(ms) = kept {
                         assert_eq!(*promised.entry(j.id).or_insert(ms), ms, "{rules:?}");
@@ -178,7 +199,7 @@ mod tests {
         (1..=3).for_each(|seq| back_up(&mut state, seq, seq * HOUR_MS));
         let all = |state: &State| {
             let outlook = RetentionOutlook::at(state, 4 * HOUR_MS, &TimeZone::UTC);
-            state.complete().into_iter().map(|c| outlook.of(c)).collect::<Vec<_>>()
+            state.complete().into_iter().map(|c| outlook.of(c, b"/")).collect::<Vec<_>>()
         };
         assert_eq!(all(&state), [Expiry::NoEnd; 3]);
         state.checkpoints.values_mut().next().unwrap().tags.insert("move".into());

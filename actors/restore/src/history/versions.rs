@@ -95,7 +95,7 @@ impl History {
         let mut all = vec![PathVersions::default(); names.len()];
         let outlook = RetentionOutlook::of_now(self.state());
         self.follow(names, |i, run, seen| {
-            all[i].add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(Expiry::NoEnd));
+            all[i].add(run, seen, run.iter().map(|c| outlook.of(c, &names[i])).max().unwrap_or(Expiry::NoEnd));
         })?;
         Ok(all)
     }

@@ -175,6 +175,7 @@ fn chains_to_revert(
         source,
         old: old.clone(),
         new: new.clone(),
+        erased: None,
     };
     found.into_iter().map(rebased).collect()
 }

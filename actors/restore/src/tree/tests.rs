@@ -56,6 +56,7 @@ impl Stored {
             credit_ms: 0,
             rewrite: None,
             interrupted: false,
+            forgotten_sources: Default::default(),
             folds: Vec::new(),
             taken_ms: None,
         };

@@ -5,12 +5,14 @@
 //! node is reading stored data. It first adopts the offline backups that it can find, so that the prune spares their
 //! data. No prune begins during an unfinished recovery. This prune carries no signature of the owner: it is the kind
 //! that any member may request.
+//!
+//! The same node carries out erasures. Their prunes wait for no window, and need no policy that prunes automatically.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zoneward_backup::repack::dead_data::{DeadData, is_stale};
-use zoneward_backup::repack::own_max_waste;
+use zoneward_backup::repack::{erasure, own_max_waste};
 use zoneward_model::commands::Command;
 use zoneward_model::planning::plan::Work;
 use zoneward_model::records::State;
@@ -34,8 +36,13 @@ const REST: Duration = Duration::from_secs(600);
 /// The pause while a node reads stored data.
 const READ_REST: Duration = Duration::from_secs(10);
 
+/// The longest pause of an erasure. Locks end and nodes return without a change of the state.
+const ERASURE_REST: Duration = Duration::from_secs(3600);
+
 #[derive(Debug, Default)]
 pub(crate) struct PrunePlanner {
+    /// The situation in which erasures last got no further, and when.
+    erasures_tried: Option<(u64, Instant)>,
     pub measured: Option<DeadData>,
     pub no_room: Option<NoSpaceReport>,
     /// The end of a pause, and the zone's newest checkpoint when it began. Another checkpoint ends it too.
@@ -43,6 +50,7 @@ pub(crate) struct PrunePlanner {
 }
 
 enum PruningStep {
+    Erase(u64),
     Measure,
     Begin,
 }
@@ -137,6 +145,12 @@ fn next(state: &State, node: &Arc<RunningNode>) -> Option<PruningStep> {
     if has_running_work(state, node) || !is_mine(state, node) {
         return None;
     }
+    if let Some(situation) = erasure::situation(state) {
+        let tried = node.memory.pruning(|p| p.erasures_tried);
+        if tried.is_none_or(|(then, at)| then != situation || at.elapsed() >= ERASURE_REST) {
+            return Some(PruningStep::Erase(situation));
+        }
+    }
     node.memory.prune_scan.find(state, || {
         if is_stale(state, measured, now_ms()) {
             Some(PruningStep::Measure)
@@ -163,7 +177,8 @@ pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let Some(step) = next(&state, node) else { return Ok(false) };
     let (is_done, pause) = match step {
         PruningStep::Measure => (measure(node), REST),
-        PruningStep::Begin if is_read(node) => (false, READ_REST),
+        PruningStep::Begin | PruningStep::Erase(_) if is_read(node) => (false, READ_REST),
+        PruningStep::Erase(situation) => (erase(node, situation)?, READ_REST),
         PruningStep::Begin => (begin(node)?, REST),
     };
     let rests = if is_done { None } else { Some((Instant::now() + pause, state.next_seq)) };
@@ -195,6 +210,26 @@ fn measure(node: &Arc<RunningNode>) -> bool {
         // The gate has stopped the measurement.
         Err(_) => false,
     }
+}
+
+/// Takes erasures one step further. Returns false if they are to be tried again soon.
+fn erase(node: &Arc<RunningNode>, situation: u64) -> Result<bool, ZoneError> {
+    // An offline backup may have the erased paths.
+    let advanced = node.gated(|stop| {
+        node.adopt_now()?;
+        let mut zone = node.zone(None)?;
+        zone.stop_transfers_on(stop.clone());
+        erasure::advance(&mut zone)
+    });
+    match advanced {
+        Ok(Ok(true)) if !begin(node)? => return Ok(false),
+        Ok(Ok(_)) => {}
+        Ok(Err(e)) => failure_log::failed("erase paths from the backups", &e),
+        // The gate has stopped it.
+        Err(_) => return Ok(false),
+    }
+    node.memory.pruning(|p| p.erasures_tried = Some((situation, Instant::now())));
+    Ok(true)
 }
 
 fn begin(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {

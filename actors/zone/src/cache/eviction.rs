@@ -47,6 +47,7 @@ pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
             return false;
         }
     }
+    drop_erased_downloads(home, zone.state());
     // In this order, no listed file is newer than the state that judges it.
     let names = list(home);
     let knows_all = !offline_state::has_kept(home);
@@ -87,6 +88,23 @@ pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
     true
 }
 
+/// Deletes the interrupted downloads of each source whose erasure was verified since the last listing.
+fn drop_erased_downloads(home: &StateDir, state: &State) {
+    let listed_ms = CacheLedger::load(home).erased_ms;
+    for erasure in state.erasures().iter().filter(|erasure| erasure.verified_ms > listed_ms) {
+        for source in erasure.order.sources() {
+            match fs::remove_dir_all(crate::home::files::FETCHING.path(home.dir()).join(source.to_string())) {
+                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+                done => dropped("delete interrupted downloads", done),
+            }
+        }
+    }
+}
+
+fn erased_ms(state: &State) -> Option<u64> {
+    state.erasures().iter().filter_map(|erasure| erasure.verified_ms).max()
+}
+
 /// Deletes the indexes of layers that have left the zone, and the names of sources that have become write-only. Unlike
 /// [`trim`], this is safe with an outdated state.
 pub fn sweep_indexes(home: &StateDir, state: &State, me: NodeId) {
@@ -111,6 +129,7 @@ impl CacheLedger {
             newest_seq: newest_seq(state),
             deleted_backups: deleted_backups(state),
             write_only: write_only(state),
+            erased_ms: erased_ms(state),
             ..Self::default()
         }
     }
@@ -119,7 +138,7 @@ impl CacheLedger {
     /// after one deleted backup for each [`FEW_FILES`] files.
     fn may_hold_garbage(&self, state: &State, now_ms: u64) -> bool {
         let is_listing_old = self.listed_ms.abs_diff(now_ms) > LIST_EVERY_MS;
-        if is_listing_old || self.write_only != write_only(state) {
+        if is_listing_old || self.write_only != write_only(state) || self.erased_ms != erased_ms(state) {
             return true;
         }
         if self.files <= FEW_FILES {

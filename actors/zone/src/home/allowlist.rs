@@ -418,6 +418,10 @@ impl Consent<'_> {
                 Some(old) => self.allow_source(source, |node| !old.is_on(node)),
                 None => self.allow_source(source, |_| true),
             },
+            Command::RenameSource { source, path, .. } => match self.state.sources.get(source) {
+                Some(old) => self.allow_source(&Source { path: path.clone(), ..old.clone() }, |_| true),
+                None => Ok(()),
+            },
             Command::MapName { name, node, path: Some(path) } => self.note_mapping(name, *node, path),
             Command::PutToken { hash, .. } => {
                 let grant = Grant::Token { token: *hash };

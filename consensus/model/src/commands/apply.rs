@@ -279,9 +279,7 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
             targets::set(change, *target, *paused, *owner_key_hash)
         }
         Command::PutSource { source } => sources::put(change, source),
-        Command::SeparateDevices { former_nodes } => {
-            crate::commands::apply::sources::path_clashes::separate(change, former_nodes)
-        }
+        Command::SeparateDevices { former_nodes } => sources::path_clashes::separate(change, former_nodes),
         Command::SeparateBackups {} => parallel::separate(change),
         Command::SetReading { source, reading } => sources::set_reading(change, *source, reading),
         Command::RemoveSource { source } => sources::remove(change, *source),
@@ -291,35 +289,33 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         Command::ResumeCheckpoint { checkpoint } => checkpoints::resume(change, *checkpoint),
         Command::AbandonCheckpoint { checkpoint } => checkpoints::abandon(change, *checkpoint),
         Command::OpenRewrite { checkpoint, max_waste, owner } => {
-            crate::commands::apply::retention::rewrites::open(change, *checkpoint, *max_waste, owner.as_ref())
+            retention::rewrites::open(change, *checkpoint, *max_waste, owner.as_ref())
         }
-        Command::Rebase { checkpoint, chains } => {
-            crate::commands::apply::retention::rewrites::rebase(change, *checkpoint, chains)
-        }
+        Command::Rebase { checkpoint, chains } => retention::rewrites::rebase(change, *checkpoint, chains),
         Command::Forget { checkpoints, now, owner } => {
-            crate::commands::apply::retention::forget::forget(change, checkpoints, *now, owner.as_ref())
+            retention::forget::forget(change, checkpoints, *now, owner.as_ref())
         }
-        Command::Remember { checkpoints } => crate::commands::apply::retention::forget::remember(change, checkpoints),
-        Command::SetTags { checkpoint, tags } => {
-            crate::commands::apply::retention::forget::set_tags(change, *checkpoint, tags)
+        Command::Remember { checkpoints } => retention::forget::remember(change, checkpoints),
+        Command::ForgetVersions { versions, now, owner } => {
+            retention::versions::forget(change, versions, *now, owner.as_ref())
         }
-        Command::SetRetention { rules } => {
-            crate::commands::apply::retention::forget::set_retention(change, rules.as_ref())
+        Command::RememberVersions { versions } => retention::versions::remember(change, versions),
+        Command::SetSourceRetention { source, retention } => {
+            retention::versions::set_retention(change, *source, retention)
         }
-        Command::ConfirmRetention { confirmed, owner } => {
-            crate::commands::apply::retention::previous_policy::confirm(change, confirmed, owner)
-        }
-        Command::SetAutoPrune { on } => crate::commands::apply::retention::forget::set_auto_prune(change, *on),
-        Command::SetGrace { grace_s, owner } => {
-            crate::commands::apply::retention::forget::set_grace(change, *grace_s, owner.as_ref())
-        }
-        Command::Credit { credit_ms } => crate::commands::apply::retention::trusted_time::report(change, *credit_ms),
+        Command::SeparateHistories {} => retention::versions::separate_histories(change),
+        Command::Erase { step } => retention::erasure::step(change, step),
+        Command::RenameSource { source, path, excludes } => sources::move_to(change, *source, path, excludes),
+        Command::SetTags { checkpoint, tags } => retention::forget::set_tags(change, *checkpoint, tags),
+        Command::SetRetention { rules } => retention::forget::set_retention(change, rules.as_ref()),
+        Command::ConfirmRetention { confirmed, owner } => retention::previous_policy::confirm(change, confirmed, owner),
+        Command::SetAutoPrune { on } => retention::forget::set_auto_prune(change, *on),
+        Command::SetGrace { grace_s, owner } => retention::forget::set_grace(change, *grace_s, owner.as_ref()),
+        Command::Credit { credit_ms } => retention::trusted_time::report(change, *credit_ms),
         Command::Unreferenced { target, change: marks, owner } => {
-            crate::commands::apply::retention::unreferenced::change_marks(change, *target, marks, owner.as_ref())
+            retention::unreferenced::change_marks(change, *target, marks, owner.as_ref())
         }
-        Command::Excuse { node, owner } => {
-            crate::commands::apply::retention::trusted_time::excuse(change, *node, owner)
-        }
+        Command::Excuse { node, owner } => retention::trusted_time::excuse(change, *node, owner),
         Command::OpenLayer { layer, checkpoint, source, full } => {
             checkpoints::open_layer(change, *layer, *checkpoint, *source, *full)
         }
@@ -345,22 +341,16 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
             sectors::store_copy(change, *copy, *stored_len, *stored_id)
         }
         // Nothing proposes these two any more. They stay because old logs have them.
-        Command::RaiseLevel {} => crate::commands::apply::sources::write_only::raise_level(change, 2, 1),
-        Command::AllowPatches { devices } => {
-            crate::commands::apply::sources::write_only::raise_level(change, 3, *devices)
-        }
-        Command::Upgrade { level, devices } => {
-            crate::commands::apply::sources::write_only::raise_level(change, *level, *devices)
-        }
-        Command::IdentifyCopy { copy, stored_id } => {
-            crate::commands::apply::sources::write_only::identify(change, *copy, *stored_id)
-        }
-        Command::ForgetKeys { sectors } => crate::commands::apply::sources::write_only::forget(change, sectors),
+        Command::RaiseLevel {} => sources::write_only::raise_level(change, 2, 1),
+        Command::AllowPatches { devices } => sources::write_only::raise_level(change, 3, *devices),
+        Command::Upgrade { level, devices } => sources::write_only::raise_level(change, *level, *devices),
+        Command::IdentifyCopy { copy, stored_id } => sources::write_only::identify(change, *copy, *stored_id),
+        Command::ForgetKeys { sectors } => sources::write_only::forget(change, sectors),
         Command::SetWriteOnly { source, write_only, older } => {
-            crate::commands::apply::sources::write_only::set(change, *source, *write_only, *older)
+            sources::write_only::set(change, *source, *write_only, *older)
         }
         Command::AbandonCopy { copy } => sectors::abandon_copy(change, *copy),
-        Command::RevertPrune { .. } => crate::commands::apply::retention::rewrites::revert(change, command),
+        Command::RevertPrune { .. } => retention::rewrites::revert(change, command),
         Command::RemovedCopies { copies } => sectors::removed_copies(change, copies),
         Command::MarkCopy { copy, state } => sectors::mark(change, *copy, *state),
         Command::Verified { copies, read, sampled } => sectors::verified(change, copies, *read, *sampled),
@@ -372,25 +362,19 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         Command::SpendStripes { copies } => crate::health::stripes::spend(change, copies),
         Command::RaiseCopies { sectors, copies } => sectors::raise_copies(change, sectors, *copies),
         Command::Continuous { checkpoint, source, step } => {
-            crate::commands::apply::sources::continuous::step(change, *checkpoint, *source, step)
+            sources::continuous::step(change, *checkpoint, *source, step)
         }
-        Command::KeepMoments { seconds } => crate::commands::apply::sources::continuous::keep_moments(change, *seconds),
+        Command::KeepMoments { seconds } => sources::continuous::keep_moments(change, *seconds),
         Command::Drilled { source, seq, failure } => {
-            crate::commands::apply::sources::workloads::drilled(change, *source, *seq, failure.as_ref())
+            sources::workloads::drilled(change, *source, *seq, failure.as_ref())
         }
-        Command::Drills { source, change: request } => {
-            crate::commands::apply::sources::workloads::change_drills(change, *source, request)
-        }
+        Command::Drills { source, change: request } => sources::workloads::change_drills(change, *source, request),
         Command::AnswerAlarm { source, until_seq, is_undone, owner } => {
-            crate::commands::apply::retention::alarms::answer(change, *source, *until_seq, *is_undone, owner.as_ref())
+            retention::alarms::answer(change, *source, *until_seq, *is_undone, owner.as_ref())
         }
-        Command::Journals { change: request } => crate::commands::apply::sources::journals::change(change, request),
-        Command::Mirror { source, change: request } => {
-            crate::commands::apply::sources::mirrors::change(change, *source, request)
-        }
-        Command::MoveSources { sources, to, how } => {
-            crate::commands::apply::sources::mirrors::move_sources(change, sources, *to, *how)
-        }
+        Command::Journals { change: request } => sources::journals::change(change, request),
+        Command::Mirror { source, change: request } => sources::mirrors::change(change, *source, request),
+        Command::MoveSources { sources, to, how } => sources::mirrors::move_sources(change, sources, *to, *how),
         Command::Store { change: request } => bucket_store::change(change, request),
         Command::Adopt { parcel } => offline_import::adopt(change, parcel),
         Command::Redate { to_ms } => crate::records::time::redate(change, *to_ms),

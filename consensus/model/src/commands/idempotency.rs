@@ -16,6 +16,7 @@ use crate::records::heads::Electorate;
 use crate::records::policy::Schedule;
 use crate::records::users::User;
 use crate::records::{Checkpoint, CheckpointState, CopyState, RawSector, Source, State, Task, TaskState, WipeState};
+use crate::retention::erasure::ErasureStep;
 use crate::retention::unreferenced::MarkChange;
 use crate::sources::mirrors;
 
@@ -113,6 +114,25 @@ fn find_effect(state: &State, sender: NodeId, command: &Command) -> Option<bool>
         Command::Remember { checkpoints } => {
             checkpoints.iter().all(|id| state.checkpoints.get(id).is_some_and(|record| record.forgotten.is_none()))
         }
+        Command::ForgetVersions { versions, now, .. } => {
+            let mut marks = versions.iter().map(|version| state.task_at(*version).and_then(|task| task.forgotten));
+            marks.all(|mark| mark.is_some_and(|mark| mark.now || !now))
+        }
+        Command::RememberVersions { versions } => {
+            versions.iter().all(|version| state.task_at(*version).is_some_and(|task| task.forgotten.is_none()))
+        }
+        Command::SetSourceRetention { source, retention } => state.policy.retention_of(*source) == retention,
+        Command::SeparateHistories {} => state.separates_histories(),
+        Command::RenameSource { source, path, .. } => state.sources.get(source)?.path == *path,
+        Command::Erase { step } => match step {
+            ErasureStep::Order { order, .. } => state.erasure(order.id).is_some(),
+            ErasureStep::Cancel { id } => state.erasure(*id).is_none(),
+            ErasureStep::Waiting { id, waits_for } => state.erasure(*id)?.waits_for == *waits_for,
+            ErasureStep::Verified { id, .. } => state.erasure(*id)?.verified_ms.is_some(),
+            ErasureStep::Found { id, target, finding } => {
+                state.erasure(*id)?.targets.get(target)?.finding == Some(*finding)
+            }
+        },
         Command::SetTags { checkpoint, tags } => state.checkpoints.get(checkpoint)?.tags == *tags,
         Command::ConfirmRetention { confirmed, .. } => !state.policy.former.waits_for(confirmed),
         Command::SetRetention { rules } => state.policy.retention == *rules,

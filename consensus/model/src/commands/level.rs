@@ -23,7 +23,16 @@ impl Command {
     /// The feature level that a program needs to apply this command.
     pub fn level(&self) -> u32 {
         match self {
-            Self::Unreferenced { .. } | Self::RevertPrune { .. } => LEVEL,
+            Self::Unreferenced { .. }
+            | Self::RevertPrune { .. }
+            | Self::ForgetVersions { .. }
+            | Self::RememberVersions { .. }
+            | Self::SetSourceRetention { .. }
+            | Self::SeparateHistories {}
+            | Self::Erase { .. }
+            | Self::RenameSource { .. } => LEVEL,
+            Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => LEVEL,
+            Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => LEVEL,
             Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => PREVIOUS_LEVEL,
             Self::Upgrade { level, .. } => PREVIOUS_LEVEL.max(*level),
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

@@ -39,6 +39,10 @@ pub enum OwnerAction<'a> {
     Excuse { node: NodeId },
     /// Marks or releases unreferenced files, by [`crate::retention::unreferenced::MarkChange::act`].
     Unreferenced { digest: Digest },
+    /// Forgets versions, by [`crate::retention::versions::forget_act`].
+    ForgetVersions { digest: Digest, now: bool },
+    /// Orders an erasure, by [`crate::retention::erasure::ErasureOrder::act`].
+    Erase { digest: Digest },
 }
 
 /// An [`OwnerAction`] as the state keeps it.
@@ -52,6 +56,8 @@ enum RecordedOwnerAction {
     KeepLess { digest: Digest },
     Excuse { node: NodeId },
     Unreferenced { digest: Digest },
+    ForgetVersions { digest: Digest, now: bool },
+    Erase { digest: Digest },
 }
 
 /// A used approval, with all that is needed to verify it again.
@@ -75,6 +81,8 @@ impl UsedApproval {
             OwnerAction::KeepLess { digest } => RecordedOwnerAction::KeepLess { digest },
             OwnerAction::Excuse { node } => RecordedOwnerAction::Excuse { node },
             OwnerAction::Unreferenced { digest } => RecordedOwnerAction::Unreferenced { digest },
+            OwnerAction::ForgetVersions { digest, now } => RecordedOwnerAction::ForgetVersions { digest, now },
+            OwnerAction::Erase { digest } => RecordedOwnerAction::Erase { digest },
         };
         Self { generation, act, word }
     }
@@ -90,6 +98,10 @@ impl UsedApproval {
             RecordedOwnerAction::KeepLess { digest } => OwnerAction::KeepLess { digest: *digest },
             RecordedOwnerAction::Excuse { node } => OwnerAction::Excuse { node: *node },
             RecordedOwnerAction::Unreferenced { digest } => OwnerAction::Unreferenced { digest: *digest },
+            RecordedOwnerAction::ForgetVersions { digest, now } => {
+                OwnerAction::ForgetVersions { digest: *digest, now: *now }
+            }
+            RecordedOwnerAction::Erase { digest } => OwnerAction::Erase { digest: *digest },
         }
     }
 
@@ -142,6 +154,14 @@ fn numbered(zone: ZoneId, generation: u32, number: u64, act: OwnerAction<'_>, ex
         }
         OwnerAction::Unreferenced { digest } => {
             out.push(7);
+            out.extend_from_slice(&digest.0);
+        }
+        OwnerAction::ForgetVersions { digest, now } => {
+            out.extend_from_slice(&[8, u8::from(now)]);
+            out.extend_from_slice(&digest.0);
+        }
+        OwnerAction::Erase { digest } => {
+            out.push(9);
             out.extend_from_slice(&digest.0);
         }
     }

@@ -167,7 +167,7 @@ impl<'a> WholeBackupFinder<'a> {
     pub fn newest(&mut self, source: SourceId, mut up_to: u64) -> Option<(&'a Checkpoint, &'a Task)> {
         let state = self.state;
         loop {
-            let checkpoint = state.history_from(up_to).next()?;
+            let checkpoint = state.history_from(up_to).find(|c| !c.forgotten_sources.contains(&source))?;
             let task = checkpoint.task(source).filter(|task| !task.layers.is_empty())?;
             let Some(layer) = self.first_lacking(&task.layers) else { return Some((checkpoint, task)) };
             // The checkpoints since that layer was written need it too.
@@ -181,6 +181,7 @@ impl<'a> WholeBackupFinder<'a> {
         for &checkpoint in checkpoints.iter().rev() {
             if let Some(task) = checkpoint.task(source)
                 && !task.layers.is_empty()
+                && task.forgotten.is_none()
                 && self.holds(&task.layers)
             {
                 return Some((checkpoint, task));

@@ -56,6 +56,9 @@ pub struct Checkpoint<Tasks = Vec<Task>> {
     /// Set once the checkpoint is marked for deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forgotten: Option<Forgotten>,
+    /// The sources whose version has been deleted from it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub forgotten_sources: BTreeSet<SourceId>,
     /// The zone's trusted time when the checkpoint began.
     #[serde(default)]
     pub credit_ms: u64,
@@ -91,6 +94,7 @@ impl<Tasks> Checkpoint<Tasks> {
             allow_empty: self.allow_empty,
             tags: self.tags.clone(),
             forgotten: self.forgotten,
+            forgotten_sources: self.forgotten_sources.clone(),
             credit_ms: self.credit_ms,
             stamped_ms: self.stamped_ms,
             rewrite: self.rewrite.clone(),
@@ -129,7 +133,7 @@ impl Checkpoint {
     }
 }
 
-/// When a checkpoint was forgotten. Until the grace period is over, that can be undone.
+/// When a checkpoint or a version was forgotten. Until the grace period is over, that can be undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
     pub at_ms: u64,
@@ -164,6 +168,9 @@ pub struct RebasedChain {
     pub source: SourceId,
     pub old: Vec<LayerId>,
     pub new: Vec<LayerId>,
+    /// The entries that the new chain lacks because of an erasure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erased: Option<crate::retention::erasure::ErasedTotals>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

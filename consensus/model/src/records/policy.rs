@@ -14,7 +14,7 @@ use crate::health::audits::AuditPolicy;
 use crate::records::bucket_store::BucketStore;
 use crate::records::{CheckpointKind, Source};
 use crate::retention::previous_policy::PreviousPolicy;
-use crate::retention::retention_policy::RetentionPolicy;
+use crate::retention::retention_policy::{RetentionPolicy, SourceRetention};
 use crate::sources::names::NameMapping;
 use crate::sources::workloads::DrillSchedule;
 
@@ -35,6 +35,13 @@ pub struct Policy {
     /// The retention policy. `None` keeps all checkpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionPolicy>,
+    /// The sources that do not inherit that policy. A removed source keeps its own.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_retention: BTreeMap<SourceId, SourceRetention>,
+    /// A checkpoint that stays for a removed source keeps all others too, as below feature level 6. An upgrade sets
+    /// this, so that it deletes nothing, and the user ends it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_whole_checkpoints: bool,
     /// The zone frees the space of forgotten checkpoints automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_prune: bool,
@@ -191,6 +198,8 @@ impl Default for Policy {
             audits: AuditPolicy::default(),
             names: BTreeMap::new(),
             retention: None,
+            source_retention: BTreeMap::new(),
+            keeps_whole_checkpoints: false,
             auto_prune: false,
             keep_moments_s: None,
             former: PreviousPolicy::default(),

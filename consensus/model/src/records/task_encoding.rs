@@ -16,7 +16,7 @@ use zoneward_base::message::{Text, serialize_in_full};
 
 use crate::planning::offline_backup::ReadingOrder;
 use crate::records::table::RecordTable;
-use crate::records::{Checkpoint, SourceSkip, Task, TaskContent, TaskPool, TaskState, TaskStats};
+use crate::records::{Checkpoint, Forgotten, SourceSkip, Task, TaskContent, TaskPool, TaskState, TaskStats};
 use crate::sources::continuous::RecoveryPointBase;
 
 type Checkpoints = RecordTable<CheckpointId, Checkpoint>;
@@ -60,6 +60,8 @@ struct OwnTask {
     side: Option<ReadingOrder>,
     #[serde(skip_serializing_if = "Option::is_none")]
     base: Option<Box<RecoveryPointBase>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forgotten: Option<Forgotten>,
 }
 
 impl OwnTask {
@@ -76,6 +78,7 @@ impl OwnTask {
             passed: task.passed.clone(),
             side: task.side,
             base: task.base.clone(),
+            forgotten: task.forgotten,
         }
     }
 
@@ -91,6 +94,7 @@ impl OwnTask {
             passed: self.passed.clone(),
             side: self.side,
             base: self.base.clone(),
+            forgotten: self.forgotten,
         };
         Some(Task { source: self.source, state: self.state, content: Arc::new(content) })
     }

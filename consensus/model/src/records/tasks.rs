@@ -14,6 +14,7 @@ use zoneward_base::ids::{LayerId, NodeId, SourceId};
 use zoneward_base::message::{Text, serialize_in_full};
 
 use crate::planning::offline_backup::ReadingOrder;
+use crate::records::Forgotten;
 use crate::sources::continuous::RecoveryPointBase;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,8 @@ pub struct TaskContent {
     pub side: Option<ReadingOrder>,
     /// Set if the source was continuous when it was read.
     pub base: Option<Box<RecoveryPointBase>>,
+    /// Set once this version is marked for deletion ([`crate::retention::versions`]).
+    pub forgotten: Option<Forgotten>,
 }
 
 impl TaskContent {
@@ -140,6 +143,8 @@ struct Flat<'a> {
     side: Option<ReadingOrder>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base: Option<Box<RecoveryPointBase>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    forgotten: Option<Forgotten>,
 }
 
 impl Serialize for Task {
@@ -154,6 +159,7 @@ impl Serialize for Task {
             passed: self.passed.clone(),
             side: self.side,
             base: self.base.clone(),
+            forgotten: self.forgotten,
         };
         flat.serialize(s)
     }
@@ -170,6 +176,7 @@ impl<'de> Deserialize<'de> for Task {
             passed: flat.passed,
             side: flat.side,
             base: flat.base,
+            forgotten: flat.forgotten,
         };
         Ok(Self { source: flat.source, state: flat.state, content: Arc::new(content) })
     }

@@ -174,6 +174,9 @@ fn date_alarms(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
     }
     if let Some(zone) = &mut state.zone {
         zone.alarms = alarms;
+        for erasure in &mut zone.erasures {
+            pull_back(rows, StateRow::Zone, now, now, erasure.verified_ms.iter_mut().chain([&mut erasure.ordered_ms]));
+        }
     }
 }
 
@@ -257,6 +260,9 @@ fn date_checkpoints(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) 
                 rows.insert(row);
             }
             pull_back(rows, row, now, start, task.passed.values_mut().map(|p| &mut p.at_ms));
+        }
+        for task in checkpoint.tasks.iter_mut().filter(|task| task.forgotten.is_some_and(|mark| mark.at_ms > now)) {
+            pull_back(rows, row, now, now, task.forgotten.iter_mut().map(|mark| &mut mark.at_ms));
         }
         pull_back(rows, row, now, start, checkpoint.finished_ms.iter_mut());
         pull_back(rows, row, now, now, checkpoint.forgotten.iter_mut().map(|f| &mut f.at_ms));

@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use zoneward_base::ids::{CheckpointId, Digest};
+use zoneward_base::ids::{CheckpointId, Digest, SourceId};
 
 use crate::commands::edit_conflicts::{digest, of_retention};
 use crate::records::State;
-use crate::retention::retention_policy::RetentionPolicy;
+use crate::records::policy::Policy;
+use crate::retention::retention_policy::{RetentionPolicy, SourceRetention};
 use crate::sources::continuous::FOLD;
 
 pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
@@ -37,6 +38,9 @@ pub struct PreviousPolicy {
     pub moments_s: Option<PreviousSetting<u32>>,
     /// Checkpoints that have lost a tag which kept them, and the trusted time until which they stay.
     pub untagged: BTreeMap<CheckpointId, u64>,
+    /// The former retention of single sources, oldest first.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sources: BTreeMap<SourceId, Vec<PreviousSetting<SourceRetention>>>,
 }
 
 /// The changes that one signature confirms. The owner may not know of the others.
@@ -46,12 +50,54 @@ pub struct ConfirmedChanges {
     pub rules: bool,
     pub moments: bool,
     pub untagged: BTreeSet<CheckpointId>,
+    /// The sources whose own retention is confirmed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub sources: BTreeSet<SourceId>,
 }
 
 impl ConfirmedChanges {
     /// The hash that the owner signs. It covers the settings, so it confirms no change that came in between.
-    pub fn digest(&self, policy: &crate::records::policy::Policy) -> Digest {
-        digest(&("confirmed", self, of_retention(policy)))
+    pub fn digest(&self, policy: &Policy) -> Digest {
+        let of_zone = digest(&("confirmed", self, of_retention(policy)));
+        if self.sources.is_empty() {
+            return of_zone;
+        }
+        digest(&(of_zone, Vec::from_iter(self.sources.iter().map(|source| policy.retention_of(*source)))))
+    }
+}
+
+impl Policy {
+    pub fn retention_of(&self, source: SourceId) -> &SourceRetention {
+        self.source_retention.get(&source).unwrap_or(&SourceRetention::Inherit)
+    }
+
+    /// The rules that a source has with this retention. `None` keeps every version.
+    pub fn rules_with<'a>(&'a self, retention: &'a SourceRetention) -> Option<&'a RetentionPolicy> {
+        match retention {
+            SourceRetention::Inherit => self.retention.as_ref(),
+            SourceRetention::KeepAll => None,
+            SourceRetention::Rules(rules) => Some(rules),
+        }
+    }
+
+    /// All rules that keep a source's versions with this retention. Those of the zone include its former ones.
+    fn rules_in_force_with<'a>(&'a self, retention: &'a SourceRetention) -> Vec<Option<&'a RetentionPolicy>> {
+        let mut all = vec![self.rules_with(retention)];
+        if *retention == SourceRetention::Inherit {
+            all.extend(self.former.rules.iter().map(|former| former.value.as_ref()));
+        }
+        all
+    }
+
+    /// All rules that keep a source's versions, the former ones included.
+    pub fn rules_in_force(&self, source: SourceId) -> Vec<Option<&RetentionPolicy>> {
+        let former = self.former.sources.get(&source).into_iter().flatten().map(|former| &former.value);
+        [self.retention_of(source)].into_iter().chain(former).flat_map(|it| self.rules_in_force_with(it)).collect()
+    }
+
+    /// Whether a source may lose a version with the `new` retention that it keeps with the `old` one.
+    pub fn keeps_less(&self, new: &SourceRetention, old: &SourceRetention) -> bool {
+        new != old && self.rules_in_force_with(old).into_iter().any(|old| is_shorter(self.rules_with(new), old))
     }
 }
 
@@ -64,6 +110,7 @@ impl PreviousPolicy {
     pub fn waits_for(&self, confirmed: &ConfirmedChanges) -> bool {
         (confirmed.rules && !self.rules.is_empty())
             || (confirmed.moments && self.moments_s.is_some())
+            || confirmed.sources.iter().any(|source| self.sources.contains_key(source))
             || confirmed.untagged.iter().any(|id| self.untagged.contains_key(id))
     }
 }
@@ -109,7 +156,9 @@ impl State {
             tags.contains(UNDELETED) || !tags.is_disjoint(&rules.tags)
         };
         let former = self.policy.former.rules.iter().flat_map(|former| &former.value);
-        let mut in_force = self.policy.retention.iter().chain(former);
+        let sources = self.policy.source_retention.keys().chain(self.policy.former.sources.keys());
+        let of_sources = sources.flat_map(|source| self.policy.rules_in_force(*source)).flatten();
+        let mut in_force = self.policy.retention.iter().chain(former).chain(of_sources);
         in_force.any(|rules| keeps(rules, &checkpoint.tags) && !keeps(rules, tags))
     }
 }

@@ -7,14 +7,16 @@
 //! longer leads to it. If a layer does not list its sectors, all content stays. `apply` uses these rules, so every
 //! release must get the same answers.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use crate::planted::{Bug, planted};
-use crate::records::{Checkpoint, RawSector, State, Task, TaskState, TaskStats};
+use crate::records::{Checkpoint, Forgotten, RawSector, State, Task, TaskState, TaskStats};
 use crate::retention::alarms::{AlarmCause, AlarmEvidence, AlarmFinding};
+use crate::retention::versions::VersionRef;
 
 /// The rules of retention. `daily` keeps the newest checkpoint of each of that many days; the others work the same way.
 /// A checkpoint stays if any rule keeps it.
@@ -39,6 +41,16 @@ impl RetentionPolicy {
         let counts = [self.last, self.hourly, self.daily, self.weekly, self.monthly, self.yearly];
         counts.iter().any(|n| *n > 0) || self.within_s > 0 || !self.tags.is_empty()
     }
+}
+
+/// The retention of one source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceRetention {
+    /// The zone's policy applies.
+    Inherit,
+    KeepAll,
+    Rules(RetentionPolicy),
 }
 
 /// Percent of the bytes that may be dropped at once without the owner.
@@ -178,8 +190,28 @@ pub fn pinned(state: &State) -> BTreeMap<CheckpointId, RetentionHold> {
     for alarm in state.alarm_records() {
         all.extend(alarm.held.iter().map(|id| (*id, RetentionHold::Alarm(alarm.source))));
     }
-    let changes = changes(state, |_, task| if counts_files(state, task) { changed(task) } else { None });
-    all.extend(before(state, changes).into_iter().map(|(id, change)| (id, RetentionHold::Pinned(change))));
+    all.extend(before(state, pinning(state)).into_iter().map(|(id, change)| (id, RetentionHold::Pinned(change))));
+    all
+}
+
+/// The mass changes that pin checkpoints.
+fn pinning(state: &State) -> Vec<MassChange> {
+    changes(state, |_, task| if counts_files(state, task) { changed(task) } else { None })
+}
+
+/// Like [`pinned`], for the tasks of the source that each alarm or mass change concerns.
+pub(crate) fn pinned_tasks(state: &State) -> BTreeMap<VersionRef, RetentionHold> {
+    let mut all = BTreeMap::new();
+    for alarm in state.alarm_records() {
+        for id in &alarm.held {
+            all.insert(VersionRef { source: alarm.source, checkpoint: *id }, RetentionHold::Alarm(alarm.source));
+        }
+    }
+    for change in pinning(state) {
+        for id in before(state, vec![change]).into_keys() {
+            all.insert(VersionRef { source: change.source, checkpoint: id }, RetentionHold::Pinned(change));
+        }
+    }
     all
 }
 
@@ -200,7 +232,8 @@ pub fn held_for_alarms(state: &State) -> BTreeSet<CheckpointId> {
 fn before(state: &State, changes: Vec<MassChange>) -> BTreeMap<CheckpointId, MassChange> {
     let mut out = BTreeMap::new();
     for change in changes {
-        let has_content = |task: &Task| task.source == change.source && !task.layers.is_empty();
+        let has_content =
+            |task: &Task| task.source == change.source && !task.layers.is_empty() && task.forgotten.is_none();
         let mut count = 0;
         for checkpoint in state.checkpoints.before(change.seq, CheckpointId::default()) {
             if checkpoint.forgotten.is_some() || !checkpoint.tasks.iter().any(has_content) {
@@ -270,10 +303,15 @@ pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoin
     out
 }
 
+impl Forgotten {
+    pub fn is_over(self, state: &State) -> bool {
+        let forgotten_ms = state.credit_ms().saturating_sub(self.credit_ms);
+        self.now || forgotten_ms >= u64::from(state.policy.grace_s) * 1000
+    }
+}
+
 pub fn grace_is_over(state: &State, checkpoint: &Checkpoint) -> bool {
-    let Some(mark) = checkpoint.forgotten else { return false };
-    let forgotten_ms = state.credit_ms().saturating_sub(mark.credit_ms);
-    mark.now || forgotten_ms >= u64::from(state.policy.grace_s) * 1000
+    checkpoint.forgotten.is_some_and(|mark| mark.is_over(state))
 }
 
 /// Forgotten checkpoints whose grace period is over. One on which a journal or the head of a slow target relies stays,
@@ -297,20 +335,39 @@ pub fn over(state: &State) -> Vec<CheckpointId> {
 
 /// Why only the owner may forget these checkpoints; `None` if anybody may.
 pub fn held_back(state: &State, ids: &[CheckpointId]) -> Option<RetentionHold> {
+    held_back_with(state, ids, &BTreeSet::new())
+}
+
+/// Like [`held_back`], if these tasks of other checkpoints are forgotten too.
+pub fn held_back_with(state: &State, ids: &[CheckpointId], tasks: &BTreeSet<VersionRef>) -> Option<RetentionHold> {
     let pinned = pinned(state);
     if let Some(hold) = ids.iter().find_map(|id| pinned.get(id)) {
         return Some(hold.clone());
     }
+    if !tasks.is_empty()
+        && let Some((_, hold)) = pinned_tasks(state).into_iter().find(|(task, _)| tasks.contains(task))
+    {
+        return Some(hold);
+    }
     let asked = BTreeSet::from_iter(ids);
+    let with_asked_task = BTreeSet::from_iter(tasks.iter().map(|task| task.checkpoint));
     let mut going = Vec::new();
     let mut staying = Vec::new();
     for checkpoint in state.history() {
+        let is_asked = |task: &Task| tasks.contains(&VersionRef { source: task.source, checkpoint: checkpoint.id });
         if asked.contains(&checkpoint.id) {
-            going.push(checkpoint);
-        } else if checkpoint.forgotten.is_none() {
-            staying.push(checkpoint);
+            going.push(Cow::Borrowed(checkpoint));
+            continue;
+        }
+        if with_asked_task.contains(&checkpoint.id) {
+            going.push(checkpoint.without(|task| !is_asked(task)));
+        }
+        if checkpoint.forgotten.is_none() {
+            staying.push(checkpoint.without(|task| task.forgotten.is_some() || is_asked(task)));
         }
     }
+    let going = Vec::from_iter(going.iter().map(Cow::as_ref));
+    let staying = Vec::from_iter(staying.iter().map(Cow::as_ref));
     if let Some(source) = last_verified(state, &going, &staying) {
         return Some(RetentionHold::LastVerified(source));
     }
@@ -438,7 +495,7 @@ fn is_garbage(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{CheckpointKind, Forgotten, Head, SectorState};
+    use crate::records::{CheckpointKind, Head, SectorState};
     use crate::samples as s;
 
     fn zone_with_backup() -> State {

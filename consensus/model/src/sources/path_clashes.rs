@@ -100,6 +100,11 @@ impl State {
         self.sources_at(&source.path).into_iter().find(blocks)
     }
 
+    /// Another source, also a removed one, whose backups would be at the same path as those of this one.
+    pub fn occupant_of(&self, source: &Source) -> Option<&Source> {
+        self.sources_ever().find(|other| other.id != source.id && other.path == source.path && !other.clashes(source))
+    }
+
     /// The name of a current or former node.
     pub fn device_name(&self, id: NodeId) -> Option<&str> {
         let former = || self.zone.as_ref()?.former_nodes.get(&id);

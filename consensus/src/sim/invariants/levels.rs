@@ -13,7 +13,18 @@ use crate::sim::net::n;
 fn is_new(command: &Command) -> bool {
     match command {
         Command::Upgrade { level, .. } => *level > PREVIOUS_LEVEL,
-        _ => ["revert_prune", "unreferenced"].contains(&command.kind()),
+        Command::ConfirmRetention { confirmed, .. } => !confirmed.sources.is_empty(),
+        _ => [
+            "revert_prune",
+            "unreferenced",
+            "forget_versions",
+            "remember_versions",
+            "set_source_retention",
+            "separate_histories",
+            "erase",
+            "rename_source",
+        ]
+        .contains(&command.kind()),
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use zoneward_backup::repack::{MAX_WASTE, PrunePreview, outlook_without};
+use zoneward_backup::retention::Selection;
 use zoneward_base::message::Text;
 use zoneward_model::records::State;
 use zoneward_model::retention::retention_policy::needed;
@@ -62,15 +63,15 @@ pub enum EstimateGap {
     WriteOnly,
 }
 
-/// The space that forgetting these checkpoints would free. This reads all catalogs.
-pub fn freed_by(zone: &Zone, ids: &[CheckpointId]) -> (SpaceEstimate, Option<EstimateGap>) {
-    match outlook_without(zone, ids, MAX_WASTE) {
+/// The space that forgetting a selection would free. This reads all catalogs.
+pub fn freed_by(zone: &Zone, selection: &Selection) -> (SpaceEstimate, Option<EstimateGap>) {
+    match outlook_without(zone, selection, MAX_WASTE) {
         Ok(outlook) => {
             let unknown = if outlook.closed.is_empty() { None } else { Some(EstimateGap::WriteOnly) };
             (SpaceEstimate::of(zone.state(), &outlook), unknown)
         }
         Err(e) => {
-            let freed = of_whole_sectors(zone.state(), ids);
+            let freed = of_whole_sectors(zone.state(), &selection.checkpoints);
             (SpaceEstimate { freed, dead: freed }, Some(EstimateGap::Catalogs(chain(&e))))
         }
     }

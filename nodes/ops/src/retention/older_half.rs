@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
-use zoneward_backup::retention::{JudgedCheckpoint, judge, own_rules};
+use zoneward_backup::retention::{JudgedCheckpoint, Policies, Selection, judge, own_rules};
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_model::retention::retention_policy::{RetentionPolicy, grace_is_over};
 use zoneward_model::sources::continuous::FOLD;
@@ -29,12 +29,13 @@ struct RetentionHalves {
 }
 
 /// The checkpoints to forget, and the verdict on each. With `now`, also those in their grace period.
-pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedCheckpoint>) {
+pub(super) fn older(zone: &Zone, now: bool) -> (Selection, Vec<JudgedCheckpoint>) {
     let halves = RetentionHalves::of(zone);
     let unkept =
         |judged: &[JudgedCheckpoint]| Vec::from_iter(judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id));
     let judged = halves.judge(zone.state().clone());
-    let mut ids = unkept(&judged);
+    let policies = Policies::given(zone.state(), RetentionPolicy::default());
+    let mut selection = Selection::unkept(zone.state(), &policies, &judged).without_implied(zone.state());
     if now {
         let waiting = BTreeSet::from_iter(in_grace(zone.state()));
         // Evaluate them as if they had been undeleted.
@@ -44,9 +45,9 @@ pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedChe
                 checkpoint.forgotten = None;
             }
         }
-        ids.extend(unkept(&halves.judge(back)).into_iter().filter(|id| waiting.contains(id)));
+        selection.checkpoints.extend(unkept(&halves.judge(back)).into_iter().filter(|id| waiting.contains(id)));
     }
-    (ids, judged)
+    (selection, judged)
 }
 
 /// The checkpoints on which the journals of offline nodes build. Such a journal cannot restart on a newer one.
@@ -95,7 +96,7 @@ impl RetentionHalves {
         let last = u32::try_from(count).unwrap_or(u32::MAX);
         judge(
             state,
-            &RetentionPolicy { last, tags: self.tags.clone(), ..RetentionPolicy::default() },
+            &Policies::given(state, RetentionPolicy { last, tags: self.tags.clone(), ..RetentionPolicy::default() }),
             &TimeZone::system(),
         )
     }

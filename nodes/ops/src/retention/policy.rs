@@ -6,7 +6,7 @@
 //!
 //! One request becomes several commands, so all values are checked before the first is proposed.
 
-use zoneward_backup::retention::would_keep;
+use zoneward_backup::retention::Policies;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::commands::edit_conflicts::of_retention;
@@ -21,7 +21,7 @@ use zoneward_sectors::ids::Digest;
 
 use super::owner::{OwnerKeyPrompt, available_keys, owner_word};
 use super::tags::{check_tags, unused_tag_warnings};
-use super::{advance_trusted_time, in_grace, numbers, previous_policy};
+use super::{advance_trusted_time, all_in_grace, numbers, previous_policy};
 use crate::errors::{Failure, table};
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::text::units::{show_path, span};
@@ -114,7 +114,7 @@ pub fn set(cx: &OpContext, request: SetRetention<'_>) -> Result<OpOutcome<()>, F
         if let Some(rules) = &rules {
             warnings.extend(unused_tag_warnings(&state, &rules.tags));
         }
-        warnings.extend(forgotten_warning(&state, rules.as_ref()));
+        warnings.extend(forgotten_warning(&state));
         expected.retention = rules;
         expect_next(&mut seen, &expected);
     }
@@ -145,7 +145,7 @@ fn expect_next(seen: &mut Option<Digest>, expected: &Policy) {
     }
 }
 
-fn check_rules(rules: &RetentionPolicy) -> Result<(), Failure> {
+pub(super) fn check_rules(rules: &RetentionPolicy) -> Result<(), Failure> {
     check_tags(&rules.tags, "/rules/tags")?;
     if rules.tags.len() > TAGS_MAX {
         let most = t!("at most {TAGS_MAX}");
@@ -190,12 +190,15 @@ fn keep_moments(seconds: u32) -> Result<Command, Failure> {
 }
 
 /// A new policy undeletes nothing: a user may have forgotten a checkpoint on purpose.
-fn forgotten_warning(state: &State, rules: Option<&RetentionPolicy>) -> Option<Text> {
-    let forgotten = in_grace(state);
-    let kept = match rules {
-        Some(rules) => would_keep(state, rules, &forgotten),
-        None => forgotten,
-    };
+pub(super) fn forgotten_warning(state: &State) -> Option<Text> {
+    let forgotten = all_in_grace(state);
+    let unkept = forgotten.unkept_if_undeleted(state, &Policies::of(&state.policy));
+    let mut kept = Vec::from_iter(forgotten.checkpoints.into_iter().filter(|id| !unkept.checkpoints.contains(id)));
+    for version in forgotten.versions.iter().filter(|version| !unkept.versions.contains(version)) {
+        if !kept.contains(&version.checkpoint) {
+            kept.push(version.checkpoint);
+        }
+    }
     let seqs = numbers(state, &kept);
     if seqs.is_empty() {
         return None;

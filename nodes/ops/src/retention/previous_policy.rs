@@ -12,9 +12,11 @@ use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_model::records::State;
 use zoneward_model::records::policy::Policy;
 use zoneward_model::retention::previous_policy::ConfirmedChanges;
-use zoneward_model::retention::retention_policy::RetentionPolicy;
+use zoneward_model::retention::retention_policy::{RetentionPolicy, SourceRetention};
+use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::keys::owner::OwnerKeys;
 
+use super::history::source_name;
 use super::{numbers, owner_word};
 use crate::OpContext;
 use crate::errors::{Failure, typed};
@@ -41,6 +43,15 @@ pub fn rules_command(rules: Option<&RetentionPolicy>) -> Text {
         Some(rules) => t!("zoneward retention set {}", options(rules)),
         None => t!("zoneward retention clear"),
     }
+}
+
+pub fn source_command(state: &State, source: SourceId, retention: &SourceRetention) -> Text {
+    let rules = match retention {
+        SourceRetention::Inherit => t!("--inherit"),
+        SourceRetention::KeepAll => t!("--keep-all"),
+        SourceRetention::Rules(rules) => options(rules),
+    };
+    t!("zoneward retention set --source {} {rules}", typed(&source_name(state, source)))
 }
 
 pub(super) fn moments_command(seconds: u32) -> Text {
@@ -85,6 +96,16 @@ pub fn lines(state: &State) -> Vec<Text> {
              for {left}"
         ));
         all.extend(ways(rules_command(state.policy.retention.as_ref()), rules_command(first.value.as_ref())));
+    }
+    for (source, settings) in &former.sources {
+        let Some(first) = settings.first() else { continue };
+        all.push(t!(
+            "the retention policy of {} was changed without the passphrase, so the previous policy also applies for {}",
+            source_name(state, *source),
+            left(first.until_ms)
+        ));
+        let new = source_command(state, *source, state.policy.retention_of(*source));
+        all.extend(ways(new, source_command(state, *source, &first.value)));
     }
     if let Some(moments) = &former.moments_s {
         let left = left(moments.until_ms);

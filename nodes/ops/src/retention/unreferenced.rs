@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_backup::heads::freshness::demand_own_head;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
-use zoneward_model::retention::unreferenced::{LEVEL, MarkChange, ReleasedFile};
+use zoneward_model::retention::unreferenced::{MarkChange, ReleasedFile};
 use zoneward_restore::unreferenced::{FileStatus, TargetScan, UnknownFile};
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId};
 use zoneward_sectors::keys::owner::OwnerKeys;
@@ -34,11 +34,7 @@ pub struct TargetReport {
 
 /// Reports the unknown files of each target. With `apply`, it also marks and releases them.
 pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<Vec<TargetReport>>, Failure> {
-    if cx.state().feature_level() < LEVEL {
-        return Err(Failure::new(table::CHANGE_REFUSED, "freeing unreferenced sectors needs feature level 6").help(
-            "the zone reaches that level once all nodes run this release. zoneward status lists those that do not",
-        ));
-    }
+    super::require_level(&cx.state())?;
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;
     let present = present_nodes(cx)?;

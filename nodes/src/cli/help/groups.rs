@@ -62,7 +62,7 @@ pub(in crate::cli) const GROUPS: [Group; 6] = [
             ("retention", "Set which old checkpoints are kept"),
             ("check", "Check the stored data for errors"),
         ],
-        named: &["forget", "undelete", "prune", "stats", "tag"],
+        named: &["forget", "undelete", "prune", "erase", "stats", "tag"],
     },
     Group {
         heading: "Nodes, keys and users:",

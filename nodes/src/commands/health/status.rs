@@ -302,6 +302,7 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusSnapshot, all: b
         plural(state.targets.len() as u64, "target", "targets")
     ));
     out.extend(zoneward_ops::retention::previous_policy::lines(state));
+    out.extend(zoneward_ops::retention::erase::lines(state));
     out.extend(look.room.iter().cloned());
     out.extend(zone.borrowed_lines());
     out.extend(restorable::older_keys(zone));

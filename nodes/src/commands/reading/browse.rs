@@ -30,7 +30,8 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 pub use self::diff::diff;
-use self::open::{to_look, with_journals};
+pub(crate) use self::open::to_look;
+use self::open::with_journals;
 pub use self::stats::stats;
 pub use self::versions::versions;
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, GlobalArgs, LsArgs};

@@ -81,6 +81,7 @@ mod tests {
             stamped_ms: None,
             rewrite: None,
             interrupted: false,
+            forgotten_sources: Default::default(),
             folds: Vec::new(),
             taken_ms: None,
         };

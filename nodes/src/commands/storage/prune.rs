@@ -88,6 +88,9 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let gives_word = is_cramped && a.apply && a.owner;
     if seen.is_empty() && !gives_word && !is_begun {
         let left = if a.apply { driver.finish_pending_work(&mut zone)? } else { None }.unwrap_or_default();
+        if a.apply {
+            super::erase::after_command(g, &mut zone);
+        }
         out.json(&document(&seen, None));
         out.say("there is nothing to free");
         for f in &left.failed {
@@ -112,7 +115,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let (mut zone, mut made) = finish_earlier(g, zone)?;
     let mut is_waiting = !awaited_targets(zone.state()).is_empty();
     if is_waiting
-        && seen.over > 0
+        && seen.over + seen.versions_over > 0
         && let Some(checkpoint) = zone.state().pruning().map(|c| c.id)
     {
         // Deleting checkpoints frees space at once, and must not wait for a target.
@@ -132,6 +135,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         None => in_rounds(g, zone, a.max_waste, owner.as_ref())?,
     };
     let seconds = started.elapsed().as_secs_f64();
+    super::erase::after_command(g, &mut zone);
     for line in prune::awaited_readers(&context(g, &mut zone)) {
         out.warn(line);
     }
@@ -265,6 +269,7 @@ pub(crate) fn after_backup(g: &GlobalArgs, out: Out, zone: &mut Zone, failure: O
     if let Err(f) = driver::of(g, zone).prune_if_due(zone) {
         out.warn(t!("no space was freed: {}", f.what));
     }
+    super::erase::after_command(g, zone);
 }
 
 fn tell(out: Out, seen: &PrunePreview, max_waste: u8) {
@@ -274,6 +279,12 @@ fn tell(out: Out, seen: &PrunePreview, max_waste: u8) {
         out.say(t!(
             "the grace period has ended for {}: this prune deletes the data permanently",
             plural(seen.over as u64, "forgotten checkpoint", "forgotten checkpoints")
+        ));
+    }
+    if seen.versions_over > 0 {
+        out.say(t!(
+            "the grace period has ended for {}: this prune deletes the data permanently",
+            plural(seen.versions_over as u64, "forgotten version", "forgotten versions")
         ));
     }
     if !seen.closed.is_empty() {
@@ -306,7 +317,7 @@ fn document(seen: &PrunePreview, made: Option<(&BackupSummary, f64)>) -> serde_j
         "type": "summary", "schema": "zoneward.prune/1", "applied": made.is_some(),
         "bytes": seen.bytes(), "dead_bytes": seen.dead(), "freed_bytes": seen.freed(), "moved_bytes": seen.moved(),
         "sectors": (seen.sectors.len() + seen.unneeded.len()) as u64, "unneeded_sectors": seen.unneeded.len(), "closed_sources": seen.closed.len(),
-        "rewritten_sectors": seen.leave.len(), "checkpoints_gone": seen.over, "needs_owner": seen.is_much(),
+        "rewritten_sectors": seen.leave.len(), "checkpoints_gone": seen.over, "versions_gone": seen.versions_over, "needs_owner": seen.is_much(),
         "checkpoint": made.and_then(|(m, _)| m.checkpoint), "seconds": made.map(|(_, s)| s),
         "stored_bytes": made.map(|(m, _)| m.stored_bytes),
         "unmoved_bytes": made.and_then(|(m, _)| m.rewritten.as_ref()).map(|r| r.unmoved_bytes),

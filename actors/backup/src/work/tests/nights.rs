@@ -60,7 +60,12 @@ fn the_first_layer_stays_and_its_deleted_files_still_count_as_dead() {
 
     // Backups before and after the merge stay, so their chains fork at the first layer.
     let oldest = zone.state().history().next().unwrap().id;
-    assert!(outlook_without(&zone, &[oldest], 0).unwrap().freed() > 1 << 20);
+    assert!(
+        outlook_without(&zone, &crate::retention::Selection { checkpoints: vec![oldest], versions: Vec::new() }, 0)
+            .unwrap()
+            .freed()
+            > 1 << 20
+    );
 }
 
 #[test]

@@ -44,8 +44,11 @@ table! {
         => [AnswerAlarm];
     MemberToCancel: "the owner; a full member may cancel", "the sender's role; the signature in the command"
         => [Unreferenced];
+    OwnerToOrder: "the owner orders; a full member may cancel, and reports the progress",
+        "the sender's role; the signature in the command"
+        => [Erase];
     AnyWithinLimits: "any node; the owner at once, or beyond the limits", "the signature in the command"
-        => [Forget];
+        => [Forget, ForgetVersions];
     Maker: "whoever makes the store", "no zone exists yet"
         => [CreateZone];
     Itself: "a node, of itself only", "the command names no other node"
@@ -55,7 +58,7 @@ table! {
     Wrapper: "whoever may say the command inside", "its row, and the lease or the record that was seen"
         => [Under, IfSeen];
     MemberWithConsent: "a full member", "the sender's role; a device reads and runs only what its own lists allow"
-        => [PutSource, SetReading, MapName, Mirror, MoveSources, Store];
+        => [PutSource, RenameSource, SetReading, MapName, Mirror, MoveSources, Store];
     Any: "any node, because a leader says these and a witness may lead", "nothing"
         => [OpenCheckpoint, RunSchedule, RefuseTask, AbandonCheckpoint, StoreCheckpoint, FinishCheckpoint,
             AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate, Upgrade];
@@ -67,7 +70,8 @@ table! {
             RemovedCopies, RevertPrune, OpenMerge, FinishMerge,
             RaiseCopies, FinishTask, PassTask, Verified, Audited, CountAudits, SetStripes, SpendStripes, HandOver,
             PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled,
-            SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals];
+            SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals, RememberVersions, SetSourceRetention,
+            SeparateHistories];
 }
 
 /// Refuses a command that its sender may not give without the owner.
@@ -84,6 +88,7 @@ pub(super) fn check(change: &StateChange<'_>, command: &Command) -> ApplyResult 
         | Who::MemberWithinLimits
         | Who::MemberOrOwner
         | Who::MemberToCancel
+        | Who::OwnerToOrder
         | Who::MemberWithConsent
         | Who::Member => match change.state.role(change.node) {
             Some(RosterRole::Full) => Ok(()),

@@ -104,6 +104,7 @@ pub(super) fn begin(
         allow_empty,
         tags: BTreeSet::new(),
         forgotten: None,
+        forgotten_sources: BTreeSet::new(),
         credit_ms: change.state.credit_ms(),
         stamped_ms: None,
         rewrite: None,
@@ -264,6 +265,7 @@ pub fn finish_task(change: &mut StateChange<'_>, command: &Command) -> ApplyResu
         return Ok(());
     }
     task.state = TaskState::Done;
+    task.forgotten = None;
     let taken_ms = change.state.sources.get(source).and_then(|record| record.taken_ms);
     if !is_moment {
         task.as_of_ms = taken_ms.or(scanned_ms).unwrap_or(checkpoint.started_ms);

@@ -301,6 +301,11 @@ fn store(change: &mut StateChange<'_>, mut checkpoint: Checkpoint) {
     checkpoint.seq = change.state.next_seq;
     checkpoint.state = CheckpointState::Stored;
     checkpoint.forgotten = None;
+    checkpoint.forgotten_sources.clear();
+    for task in checkpoint.tasks.iter_mut().filter(|task| task.state == TaskState::Done) {
+        task.forgotten = None;
+        super::retention::erasure::reopen(change, task.source, task.as_of_ms);
+    }
     checkpoint.stamped_ms = None;
     checkpoint.credit_ms = change.state.credit_ms();
     if checkpoint.kind != CheckpointKind::Synthetic {

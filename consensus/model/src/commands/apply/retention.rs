@@ -2,8 +2,10 @@
 
 pub(crate) mod abandoned;
 pub(crate) mod alarms;
+pub(crate) mod erasure;
 pub(crate) mod forget;
 pub(crate) mod previous_policy;
 pub(crate) mod rewrites;
 pub(crate) mod trusted_time;
 pub(crate) mod unreferenced;
+pub(crate) mod versions;

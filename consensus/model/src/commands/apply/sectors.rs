@@ -328,6 +328,7 @@ pub fn removed_copies(change: &mut StateChange<'_>, copies: &[CopyId]) -> ApplyR
             leases::held(change, copy.lease)?;
         }
     }
+    super::retention::erasure::before_removal(change, copies);
     for copy in copies {
         if change.state.copies.remove(copy).is_some() {
             change.rows.insert(StateRow::Copy(*copy));

@@ -60,6 +60,9 @@ fn check(change: &StateChange<'_>, source: &Source) -> ApplyResult {
     {
         return Err(Refusal::Range("the date"));
     }
+    if change.state.is_being_erased(source.id) {
+        return Err(Refusal::State("the source"));
+    }
     reading_ok(source, &source.reading)?;
     users::check_source(change, source)?;
     if let Some(old) = change.state.sources.get(&source.id) {
@@ -99,6 +102,29 @@ fn new_record(old: Option<&Source>, asked: &Source, now_ms: u64) -> Source {
     record
 }
 
+/// Gives a folder source another path. Its catalogs are relative to the source, so all its versions move with it.
+pub fn move_to(change: &mut StateChange<'_>, id: SourceId, path: &[u8], excludes: &[String]) -> ApplyResult {
+    super::retention::versions::check_level(change.state)?;
+    users::check_unlocked(change, id)?;
+    let state = &*change.state;
+    let old = state.sources.get(&id).ok_or(Refusal::Unknown("the source"))?;
+    // The new place may be on another file system.
+    let moved = Source { path: path.to_vec(), excludes: excludes.to_vec(), grounds: Default::default(), ..old.clone() };
+    if !moved.name().is_valid() || old.name().has_scheme() || moved.name().has_scheme() {
+        return Err(Refusal::Range("the source's path"));
+    }
+    if state.occupant_of(&moved).is_some() {
+        return Err(Refusal::Exists("a source with this path"));
+    }
+    if state.reading(id).is_some() {
+        return Err(Refusal::State("another checkpoint that is still running"));
+    }
+    mirrors::refuse_mirrored(old)?;
+    change.state.sources.insert(id, moved);
+    change.rows.insert(StateRow::Source(id));
+    Ok(())
+}
+
 pub fn set_reading(change: &mut StateChange<'_>, id: SourceId, reading: &ReadOptions) -> ApplyResult {
     users::check_unlocked(change, id)?;
     let source = change.state.sources.get_mut(&id).ok_or(Refusal::Unknown("the source"))?;
@@ -134,6 +160,7 @@ pub fn remove(change: &mut StateChange<'_>, id: SourceId) -> ApplyResult {
         change.rows.insert(StateRow::Former(id));
     } else {
         users::forget_source(change, id);
+        super::retention::versions::forget_source(change, id);
     }
     policy::forget_source(change, id);
     Ok(())

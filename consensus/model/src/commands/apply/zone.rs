@@ -64,6 +64,7 @@ pub fn create(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         departure: None,
         reunion: None,
         alarms: Vec::new(),
+        erasures: Vec::new(),
         parts_due: Default::default(),
         given_up: 0,
         journals: Default::default(),

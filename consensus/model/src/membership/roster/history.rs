@@ -4,14 +4,16 @@
 //! The node therefore compares the snapshot with its own state. It refuses only a state that no valid commands can have
 //! led to. If it cannot tell, it accepts: a node that was offline for long must be able to catch up.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::Forgery;
 use crate::commands::owner_approval::{OwnerAction, UsedApproval};
 use crate::planted::{Bug, planted};
 use crate::records::heads::owner_said;
-use crate::records::{Checkpoint, CheckpointId, CopyState, State, ZoneRecord};
-use crate::retention::retention_policy::{much, needed, pinned};
+use crate::records::{Checkpoint, CheckpointId, CopyState, Forgotten, State, Task, ZoneRecord};
+use crate::retention::retention_policy::{much, needed, pinned, pinned_tasks};
+use crate::retention::versions::VersionRef;
 
 /// Checks a state that is to replace the `known` one. `credit_max_ms` is the most trusted time that the zone can have
 /// by now, if the node's own clock tells that.
@@ -46,6 +48,7 @@ pub fn keeps_history(known: &State, new: &State, credit_max_ms: Option<u64>) -> 
     transition.check_prunes()?;
     transition.check_excuses()?;
     transition.check_unreferenced()?;
+    transition.check_erasures()?;
     transition.check_checkpoints()?;
     transition.check_limits()
 }
@@ -123,13 +126,46 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// The longest time for which a known checkpoint can have been forgotten.
-    fn forgotten_ms_max(&self, checkpoint: &Checkpoint) -> u64 {
-        let earliest_mark_ms = match checkpoint.forgotten {
+    /// A new erasure needs the owner's signature, and no grace period of one ends earlier than it can.
+    fn check_erasures(&self) -> Result<(), Forgery> {
+        for new in self.new.erasures() {
+            let is_valid = match self.known.erasure(new.order.id) {
+                Some(old) => old.order == new.order && old.due_credit_ms == new.due_credit_ms,
+                None => {
+                    let is_signed = matches!(
+                        (self.act, new.order.act()),
+                        (Some(OwnerAction::Erase { digest }), OwnerAction::Erase { digest: of_order }) if digest == of_order
+                    );
+                    is_signed && (new.order.now || new.due_credit_ms >= self.known.credit_ms() + self.grace_ms)
+                }
+            };
+            if !is_valid {
+                return Err(Forgery::Word);
+            }
+        }
+        Ok(())
+    }
+
+    /// The longest time for which something that had this mark in the known state can have been forgotten.
+    fn forgotten_ms_max(&self, known_mark: Option<Forgotten>) -> u64 {
+        let earliest_mark_ms = match known_mark {
             Some(mark) => mark.credit_ms,
             None => self.known.credit_ms(),
         };
         self.credit_ms.saturating_sub(earliest_mark_ms)
+    }
+
+    /// True if the grace period of something that had this mark in the known state can be over.
+    fn can_be_over(&self, known_mark: Option<Forgotten>) -> bool {
+        known_mark.is_some_and(|mark| mark.now) || self.forgotten_ms_max(known_mark) >= self.grace_ms
+    }
+
+    /// True if a known task can have left its checkpoint. The signature has only a hash of the versions that it names.
+    fn can_have_left(&self, task: &Task) -> bool {
+        let due = self.new.erasures().iter().filter(|erasure| erasure.due_credit_ms <= self.credit_ms);
+        let is_erased = due.flat_map(|erasure| erasure.order.whole_sources()).any(|source| source == task.source);
+        let is_signed = matches!(self.act, Some(OwnerAction::ForgetVersions { now: true, .. }));
+        is_erased || is_signed || self.can_be_over(task.forgotten)
     }
 
     /// The checkpoints that the owner forgot without a grace period.
@@ -158,23 +194,33 @@ impl Transition<'_> {
         let is_rewritten = self.is_rewritten();
         let mut kept = Vec::new();
         for old in self.known.checkpoints.values().filter(|checkpoint| checkpoint.is_complete()) {
-            let has_no_grace = dropped.contains(&old.id) || old.forgotten.is_some_and(|mark| mark.now);
-            if has_no_grace || self.forgotten_ms_max(old) >= self.grace_ms {
+            if dropped.contains(&old.id) || self.can_be_over(old.forgotten) {
                 continue;
             }
-            let new = self.new.checkpoints.get(&old.id).ok_or(Forgery::Checkpoint(old.seq))?;
-            let has_right_chains = is_rewritten || has_same_chains(old, new);
-            if !new.is_complete() || self.is_grace_cut(old, new) || !has_right_chains {
+            let may_lack = |task: &Task| old.task(task.source).is_some_and(|task| self.can_have_left(task));
+            let old_rest = old.without(may_lack);
+            if old_rest.tasks.is_empty() && !old.tasks.is_empty() {
+                continue;
+            }
+            let new = self.new.checkpoints.get(&old.id).ok_or(Forgery::Checkpoint(old.seq))?.without(may_lack);
+            let keeps_task = |old: &Task| match new.task(old.source) {
+                Some(new) => {
+                    (is_rewritten || old.layers == new.layers) && !self.is_grace_cut(old.forgotten, new.forgotten)
+                }
+                None => false,
+            };
+            let keeps_tasks = old_rest.tasks.len() == new.tasks.len() && old_rest.tasks.iter().all(keeps_task);
+            if !new.is_complete() || self.is_grace_cut(old.forgotten, new.forgotten) || !keeps_tasks {
                 return Err(Forgery::Checkpoint(old.seq));
             }
-            kept.push((old, new));
+            kept.push((old_rest, new));
         }
-        self.check_data(&kept)
+        self.check_data(&Vec::from_iter(kept.iter().map(|(old, new)| (old.as_ref(), new.as_ref()))))
     }
 
-    /// True if a checkpoint's new mark skips the grace period, or is dated earlier than it can have been made.
-    fn is_grace_cut(&self, old: &Checkpoint, new: &Checkpoint) -> bool {
-        let Some(mark) = new.forgotten else { return false };
+    /// True if a new mark skips the grace period, or is dated earlier than it can have been made.
+    fn is_grace_cut(&self, old: Option<Forgotten>, new: Option<Forgotten>) -> bool {
+        let Some(mark) = new else { return false };
         let forgotten_ms = self.new.credit_ms().saturating_sub(mark.credit_ms);
         mark.now || forgotten_ms > self.forgotten_ms_max(old)
     }
@@ -211,29 +257,38 @@ impl Transition<'_> {
         let marked = self.new.checkpoints.values().filter(|c| c.forgotten.is_some());
         let newly_marked: Vec<CheckpointId> = marked.map(|c| c.id).filter(had_no_mark).collect();
         let is_recent = self.credit_ms - self.known.credit_ms() < self.grace_ms;
-        if newly_marked.is_empty() || !is_recent || matches!(self.act, Some(OwnerAction::Forget { .. })) {
+        let mut newly_marked_tasks = Vec::new();
+        for checkpoint in self.new.history() {
+            let marked = checkpoint.tasks.iter().filter(|task| task.forgotten.is_some());
+            newly_marked_tasks.extend(marked.map(|task| VersionRef { source: task.source, checkpoint: checkpoint.id }));
+        }
+        newly_marked_tasks.retain(|task| self.known.task_at(*task).is_some_and(|old| old.forgotten.is_none()));
+        let is_signed = matches!(self.act, Some(OwnerAction::Forget { .. } | OwnerAction::ForgetVersions { .. }));
+        if (newly_marked.is_empty() && newly_marked_tasks.is_empty()) || !is_recent || is_signed {
             return Ok(());
         }
         // These pins held all the time, whichever marks were removed meanwhile.
         let mut loosest = self.known.clone();
         loosest.checkpoints.retain(|id, _| self.new.checkpoints.contains_key(id));
-        for checkpoint in loosest.checkpoints.select_mut(|c| c.forgotten.is_some()) {
+        for checkpoint in loosest.checkpoints.select_mut(Checkpoint::has_forgotten) {
             checkpoint.forgotten = None;
+            for task in checkpoint.tasks.iter_mut().filter(|task| task.forgotten.is_some()) {
+                task.forgotten = None;
+            }
         }
         if let Some(zone) = &mut loosest.zone {
             zone.credit_ms = self.credit_ms;
         }
         let pins = pinned(&loosest);
-        let stays: Vec<&Checkpoint> = self.new.complete().into_iter().filter(|c| c.forgotten.is_none()).collect();
+        let task_pins = pinned_tasks(&loosest);
+        let is_pinned = newly_marked.iter().any(|id| pins.contains_key(id))
+            || newly_marked_tasks.iter().any(|task| task_pins.contains_key(task));
+        let unmarked = self.new.history().filter(|c| c.forgotten.is_none());
+        let stays = Vec::from_iter(unmarked.map(|c| c.without(|task| task.forgotten.is_some())));
         // The marked share only falls after the last mark, unless a prune frees bytes of the others.
-        let is_much = !self.is_rewritten() && much(self.new, &stays).is_some();
-        if is_much || newly_marked.iter().any(|id| pins.contains_key(id)) { Err(Forgery::Limits) } else { Ok(()) }
+        let is_much = !self.is_rewritten() && much(self.new, &Vec::from_iter(stays.iter().map(Cow::as_ref))).is_some();
+        if is_much || is_pinned { Err(Forgery::Limits) } else { Ok(()) }
     }
-}
-
-fn has_same_chains(old: &Checkpoint, new: &Checkpoint) -> bool {
-    old.tasks.len() == new.tasks.len()
-        && old.tasks.iter().zip(&new.tasks).all(|(old, new)| old.source == new.source && old.layers == new.layers)
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ pub fn repack(state: &mut State) {
         source: s::source(1),
         old: old.iter().copied().map(s::layer).collect(),
         new: vec![s::layer(PRUNE)],
+        erased: None,
     };
     let checkpoint = s::checkpoint(PRUNE);
     let commands = [

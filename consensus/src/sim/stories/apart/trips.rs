@@ -209,7 +209,10 @@ impl<'a> Trip<'a> {
                 self.say(
                     state,
                     NAS,
-                    Command::Rebase { checkpoint, chains: vec![RebasedChain { source, old, new: vec![new] }] },
+                    Command::Rebase {
+                        checkpoint,
+                        chains: vec![RebasedChain { source, old, new: vec![new], erased: None }],
+                    },
                 );
             }
             self.finish_task(state, NAS, checkpoint, source);

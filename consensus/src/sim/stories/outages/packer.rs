@@ -221,7 +221,7 @@ impl Zone {
             }
             let new: Vec<LayerId> = old.iter().map(|layer| *replacements.get(layer).unwrap_or(layer)).collect();
             if new != old {
-                chains.push(RebasedChain { source, old, new });
+                chains.push(RebasedChain { source, old, new, erased: None });
             }
         }
         Ok(chains)
@@ -241,7 +241,7 @@ impl Zone {
         let layer = LayerId(self.fresh_id());
         self.must(Command::OpenLayer { layer, checkpoint, source, full: true })?;
         layers.insert(layer, of_chain(&self.state, &old));
-        Ok(vec![RebasedChain { source, old, new: vec![layer] }])
+        Ok(vec![RebasedChain { source, old, new: vec![layer], erased: None }])
     }
 
     fn finish_rewrite(&mut self, checkpoint: CheckpointId, sources: &[SourceId]) -> Outcome {

@@ -51,7 +51,7 @@ pub async fn decide(api: &Data<Api>, backup: &str, planned_action: KeepingChange
             KeepingChange::Forget => {
                 retention::forget(cx, ForgetRequest { checkpoints: ids.into(), ..Default::default() }).map(drop)
             }
-            KeepingChange::Undelete => retention::undelete(cx, &ids, None).map(drop),
+            KeepingChange::Undelete => retention::undelete(cx, &ids, None, None).map(drop),
         }
     })
     .await

@@ -115,7 +115,8 @@ pub async fn with_freed(
         });
     }
     let found = run_job((api, &SourceShare::All), (FileJobLane::Size, timeout), Vec::new(), ids, |zone, _, ids| {
-        let (space, unknown) = freed_by(zone, &ids);
+        let (space, unknown) =
+            freed_by(zone, &zoneward_ops::retention::Selection { checkpoints: ids, versions: Vec::new() });
         Ok(FreedSpace { bytes: space.freed, may_be_more: unknown.is_some() })
     });
     Ok(RetentionOverview { freed: found.await?.ok(), ..view })

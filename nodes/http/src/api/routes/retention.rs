@@ -156,7 +156,7 @@ pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<Strin
     responses((status = 200, body = CheckpointView)))]
 #[post("/api/v1/checkpoints/{id}/undelete")]
 pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    change_checkpoint(&api, &req, &path, |cx, id, seen| operations::undelete(cx, &[id], seen)).await
+    change_checkpoint(&api, &req, &path, |cx, id, seen| operations::undelete(cx, &[id], None, seen)).await
 }
 
 /// Sets all tags of a checkpoint. A new tag that the retention policy keeps undeletes a forgotten checkpoint.

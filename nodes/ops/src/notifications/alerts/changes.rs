@@ -39,14 +39,17 @@ pub(super) const A_DAY_MAX: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// These two name the numbers of backups.
+    /// These three name the numbers of backups.
     Forgotten,
+    VersionsForgotten,
     Untagged,
     /// These two name the command that restores the previous setting.
     RulesShortened,
     MomentsShortened,
     ShortenedByOwner,
     RuinClaimed,
+    Erased,
+    SourceMoved,
     TargetRemoved,
     TargetStopped,
     TargetMoved,
@@ -62,6 +65,9 @@ impl ChangeKind {
     fn name(self) -> &'static str {
         match self {
             Self::Forgotten => "backups-forgotten",
+            Self::VersionsForgotten => "versions-forgotten",
+            Self::Erased => "erasure-ordered",
+            Self::SourceMoved => "source-moved",
             Self::Untagged => "backups-untagged",
             Self::RulesShortened => "rules-shortened",
             Self::MomentsShortened => "moments-shortened",
@@ -81,9 +87,13 @@ impl ChangeKind {
 
     fn severity(self) -> Severity {
         match self {
-            Self::Forgotten | Self::Untagged | Self::RulesShortened | Self::MomentsShortened | Self::RuinClaimed => {
-                Severity::Warning
-            }
+            Self::Forgotten
+            | Self::VersionsForgotten
+            | Self::Erased
+            | Self::Untagged
+            | Self::RulesShortened
+            | Self::MomentsShortened
+            | Self::RuinClaimed => Severity::Warning,
             _ => Severity::Info,
         }
     }
@@ -91,7 +101,8 @@ impl ChangeKind {
     fn commands(self, names: &[String]) -> Vec<Text> {
         let numbers = names[..names.len().min(NUMBERS_MAX)].join(" ");
         let command = match self {
-            Self::Forgotten => t!("zoneward undelete {numbers}"),
+            Self::Forgotten | Self::VersionsForgotten => t!("zoneward undelete {numbers}"),
+            Self::Erased => t!("zoneward erase --status"),
             Self::Untagged => t!("zoneward tag {numbers} --add undeleted"),
             Self::RulesShortened | Self::MomentsShortened => {
                 return Vec::from_iter(names.first().map(|command| stored_command(command)));
@@ -99,7 +110,7 @@ impl ChangeKind {
             Self::RuinClaimed => return names.iter().map(|name| t!("zoneward undo {}", typed(name))).collect(),
             Self::ShortenedByOwner => t!("zoneward retention show"),
             Self::TargetRemoved | Self::TargetStopped | Self::TargetMoved => t!("zoneward target ls"),
-            Self::SourceRemoved | Self::SourceNarrowed => t!("zoneward source ls"),
+            Self::SourceRemoved | Self::SourceNarrowed | Self::SourceMoved => t!("zoneward source ls"),
             Self::ScheduleStopped | Self::ScheduleChanged => t!("zoneward schedule ls"),
             Self::ChannelRemoved | Self::ChannelReplaced => t!("zoneward notify ls"),
         };
@@ -160,9 +171,9 @@ pub(crate) fn enter(
             book.cases.put(&key, AlertOccurrence { stage: CaseStage::Over(now_ms), ..case }, now_ms);
         }
     }
-    if kind == ChangeKind::Forgotten {
+    if matches!(kind, ChangeKind::Forgotten | ChangeKind::VersionsForgotten) {
         // `undelete` refuses a backup that is already undeleted, or gone.
-        names.retain(|seq| seq.parse().is_ok_and(|seq| state.checkpoints.of(seq).any(|c| c.forgotten.is_some())));
+        names.retain(|seq| seq.parse().is_ok_and(|seq| state.checkpoints.of(seq).any(|c| c.has_forgotten())));
     }
     for name in new {
         if names.len() <= NUMBERS_MAX && !names.contains(&name) {

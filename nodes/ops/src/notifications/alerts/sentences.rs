@@ -25,6 +25,9 @@ pub fn change(kind: ChangeKind, names: &str) -> Text {
     use ChangeKind as K;
     match kind {
         K::Forgotten => t!("deleted without the passphrase: checkpoint {names}"),
+        K::VersionsForgotten => t!("versions of a source were deleted without the passphrase: checkpoint {names}"),
+        K::Erased => t!("the owner has ordered to erase from all backups: {names}"),
+        K::SourceMoved => t!("a source was moved to another path: {names}"),
         K::Untagged => t!("tags were changed, which may lead to earlier deletion: checkpoint {names}"),
         K::RulesShortened => t!("a retention policy that keeps fewer checkpoints was set without the passphrase"),
         K::MomentsShortened => t!("the retention period of recovery points was shortened without the passphrase"),
@@ -49,7 +52,10 @@ pub fn change_advice(kind: ChangeKind, grace_s: u32) -> Text {
     let undo_within = |ms| t!("if that was not you, undo it within {}", age(ms));
     match kind {
         K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed => undo_within(WAIT_MS),
-        K::Forgotten => undo_within(u64::from(grace_s) * 1000),
+        K::Erased => {
+            t!("if that was not you, somebody else knows your passphrase. To cancel it: zoneward erase --undo")
+        }
+        K::Forgotten | K::VersionsForgotten => undo_within(u64::from(grace_s) * 1000),
         _ => t!("if that was not you, somebody else controls this node"),
     }
 }

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use zoneward_model::sources::names;
 use zoneward_model::sources::path_clashes::bare;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::paths::stored_names::{DeviceScope, FIND, ListedPath, hold, name, one_name};
-use zoneward_ops::text::units::show_path;
+use zoneward_ops::paths::stored_names::{DeviceScope, FIND, ListedPath, held, hold, name, one_name};
+use zoneward_ops::retention::history::{deleted_versions, previous_version};
+use zoneward_ops::text::units::{bytes, show_path};
 use zoneward_restore::history::{History, HistoryItem, SourceOrder};
 use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
 use zoneward_zone::Zone;
@@ -92,10 +93,45 @@ fn sides(zone: &Zone, then: [&Zone; 2], from: &CheckpointPath, to: &CheckpointPa
     Ok([side.clone(), side])
 }
 
+/// The checkpoints with a source's version and with the one before it. The source is the innermost that has the path.
+/// Without such a source, they are this checkpoint and the one before the last backup up to it.
+fn with_previous(zone: &Zone, to: CheckpointPath) -> Result<(CheckpointPath, CheckpointPath), Failure> {
+    let state = zone.state();
+    let mut source = None;
+    if let Some(path) = &to.path {
+        let name = name(zone, &[to.checkpoint], one_name(zone, &[to.checkpoint], path)?)?;
+        let around =
+            held(state, &[to.checkpoint]).into_iter().filter(|it| is_within(&name, &state.name_on(zone.node(), it)));
+        source = around.max_by_key(|source| source.path.len());
+    }
+    let seq = state.seq_or_zero(to.checkpoint);
+    let previous = match source {
+        Some(source) => previous_version(state, source.id, to.checkpoint),
+        None => state.history_from(seq).skip_while(|c| c.rewrite.is_some()).nth(1).map(|c| c.id),
+    };
+    let Some(previous) = previous else {
+        return Err(Failure::new(table::NO_SUCH_CHECKPOINT, t!("there is no version before checkpoint {seq}"))
+            .help(t!("to list its files: zoneward ls {seq}")));
+    };
+    let text = state.seq_or_zero(previous).to_string();
+    let from = CheckpointPath { checkpoint: previous, text, path: to.path.clone(), moment_ms: None };
+    Ok((from, CheckpointPath { text: seq.to_string(), ..to }))
+}
+
 pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     let mut zone = to_look(g)?;
-    let (from, from_ms) = CheckpointPath::or_time(&zone, &a.from)?;
-    let (to, to_ms) = CheckpointPath::or_time(&zone, &a.to)?;
+    let ((from, from_ms), (to, to_ms)) = match &a.to {
+        Some(to) => (CheckpointPath::or_time(&zone, &a.from)?, CheckpointPath::or_time(&zone, to)?),
+        None => {
+            let to = match CheckpointPath::names_a_backup(&a.from) {
+                true => CheckpointPath::new(&zone, &a.from)?,
+                false => CheckpointPath::new(&zone, "latest".as_ref())?.with(&Some(PathBuf::from(&a.from)))?,
+            };
+            let (from, to) = with_previous(&zone, to)?;
+            out.say(t!("changes from checkpoint {} to {}:", from.text, to.text));
+            ((from, None), (to, None))
+        }
+    };
     let mut from = from.with(&a.path)?;
     let mut to = to.with(&a.path)?;
     let has_time = from_ms.is_some() || to_ms.is_some();
@@ -117,6 +153,11 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         warn_of_moments(out, &zone);
     }
     let zones = [then[0].zone(&zone), then[1].zone(&zone)];
+    for side in [&from, &to].into_iter().filter(|side| side.path.is_none()) {
+        for line in deleted_versions(zone.state(), side.checkpoint, zone.state().sources_ever()) {
+            out.warn(line);
+        }
+    }
     let histories = zones.map(History::new);
     let [old, new] = sides(&zone, zones, &from, &to)?;
     let mut left = old.items(&histories[0], &from).peekable();
@@ -147,7 +188,11 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         let name = show_path(&item.name);
         let size = item.meta.size;
         out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
-        out.answer(format!("{sign} {} {name}", columns::left(&word(what), 8)));
+        let is_file = matches!(item.meta.kind, EntryKind::File | EntryKind::HardLink);
+        let len = if is_file { bytes(size) } else { String::new() };
+        // Scripts read the lines of a comparison between two checkpoints.
+        let len = if a.to.is_none() { columns::right(&len, 9) + "  " } else { String::new() };
+        out.answer(format!("{sign} {} {len}{name}", columns::left(&word(what), 8)));
     }
     let [gone, added, changed] = counts;
     out.json(&serde_json::json!({

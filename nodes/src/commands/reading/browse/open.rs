@@ -13,7 +13,7 @@ use crate::commands::{ZoneUse, home, open_for};
 
 /// Takes no lock and opens no target. So browsing blocks no backup, and waits for no offline target. It also deletes
 /// the indexes that the state directory must not keep any more.
-pub(super) fn to_look(g: &GlobalArgs) -> Result<Zone, Failure> {
+pub(crate) fn to_look(g: &GlobalArgs) -> Result<Zone, Failure> {
     let zone = without_targets(g)?;
     zoneward_zone::cache::sweep_indexes(&zone.home, zone.state(), zone.node());
     Ok(zone)

@@ -4,10 +4,14 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use zoneward_model::records::Source;
+use zoneward_model::sources::path_clashes::meet;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::errors::convert::doubt_text;
 use zoneward_ops::moments::{self, RestoreTime, TakenView};
+use zoneward_ops::paths::stored_names::typed;
 use zoneward_ops::paths::stored_names::{DeviceScope, touched, view_of};
+use zoneward_ops::retention::history::deleted_versions;
 use zoneward_ops::text::escape::on_one_line;
 use zoneward_restore::history::History;
 use zoneward_restore::moment::ZoneAtTime;
@@ -50,7 +54,15 @@ pub fn warn_of_alarms(
     paths: &[PathBuf],
     reach: DeviceScope,
 ) -> Result<(), Failure> {
-    if zone.state().alarms().is_empty() {
+    let state = zone.state();
+    if state.checkpoints.get(&checkpoint).is_some_and(|c| !c.forgotten_sources.is_empty()) {
+        let typed_paths = paths.iter().map(|path| Ok(typed(zone, path)?.1)).collect::<Result<Vec<_>, Failure>>()?;
+        let is_meant = |source: &&Source| paths.is_empty() || typed_paths.iter().any(|path| meet(path, &source.path));
+        for line in deleted_versions(state, checkpoint, state.sources_ever().filter(is_meant)) {
+            out.warn(line);
+        }
+    }
+    if state.alarms().is_empty() {
         return Ok(());
     }
     let sources = touched(zone, RestoreTime::Checkpoint, paths, reach)?;

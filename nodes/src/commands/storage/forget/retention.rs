@@ -1,18 +1,22 @@
 //! `retention`: the zone's retention policy, grace period and automatic pruning.
 
-use zoneward_backup::retention::{due, kept_by_former, unkept};
+use zoneward_backup::retention::{due, kept_by_former, kept_since_upgrade, unkept};
 use zoneward_base::message::Text;
 use zoneward_model::records::{Checkpoint, State};
-use zoneward_model::retention::retention_policy::{RetentionPolicy, grace_is_over};
+use zoneward_model::retention::retention_policy::{RetentionPolicy, SourceRetention, grace_is_over};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::i18n::retention_holds::{hold_text, way_on};
+use zoneward_ops::retention::history::source_name;
 use zoneward_ops::retention::previous_policy::{self, counts, options};
-use zoneward_ops::retention::{OwnerKeyPrompt, SetRetention, set};
-use zoneward_ops::text::units::span;
+use zoneward_ops::retention::{OwnerKeyPrompt, SetRetention, SetSourceRetention, set, set_of_source};
+use zoneward_ops::text::units::{plural, span};
+
+use zoneward_sectors::ids::SourceId;
 
 use super::{is_available, owner_keys};
 use crate::cli::{GlobalArgs, KeepArgs, PruningArg, RetentionCommand};
 use crate::columns::{left, listed, word};
+use crate::commands::source::find_source_ever;
 use crate::commands::{open, operate};
 use crate::output::Out;
 
@@ -65,7 +69,22 @@ pub fn retention(g: &GlobalArgs, out: Out, command: RetentionCommand) -> Result<
                 out.say(t!("removed this retention policy: {}", options(old)));
             }
         }
-        RetentionCommand::Set { keep, keep_moments, prune, grace, owner } => {
+        RetentionCommand::Set { keep, source: Some(source), inherit, keep_all, owner, .. } => {
+            let retention = match (inherit, keep_all) {
+                (true, _) => SourceRetention::Inherit,
+                (_, true) => SourceRetention::KeepAll,
+                _ => SourceRetention::Rules(of(&keep)),
+            };
+            let keys = owner_keys(g);
+            let request = SetSourceRetention {
+                source: find_source_ever(&zone, &source)?,
+                retention,
+                owner: owner.then_some::<OwnerKeyPrompt<'_>>(&keys),
+                available: is_available(g).then_some::<OwnerKeyPrompt<'_>>(&keys),
+            };
+            operate(g, &mut zone, |cx| set_of_source(cx, request))?;
+        }
+        RetentionCommand::Set { keep, keep_moments, prune, grace, owner, .. } => {
             // With another setting but no policy options, the policy stays unchanged.
             let rules = Some(of(&keep))
                 .filter(|rules| rules.keep_something() || (grace.or(keep_moments).is_none() && prune.is_none()));
@@ -114,7 +133,10 @@ fn show(out: Out, state: &State) {
     let policy = &state.policy;
     let waits = unkept(state).waits;
     let forgotten: Vec<&Checkpoint> = state.complete().into_iter().filter(|c| c.forgotten.is_some()).collect();
+    let since_upgrade = kept_since_upgrade(state).len() as u64;
+    let own = |(id, retention): (&SourceId, _)| serde_json::json!({"id": id, "name": source_name(state, *id), "retention": retention});
     out.json(&serde_json::json!({
+        "sources": policy.source_retention.iter().map(own).collect::<Vec<_>>(), "kept_since_upgrade": since_upgrade,
         "schema": "zoneward.retention/1", "rules": policy.retention, "grace_s": policy.grace_s,
         "prune": if policy.auto_prune { "auto" } else { "off" }, "keep_moments_s": state.keep_moments_s(),
         "forgotten": forgotten.iter().map(|c| c.id).collect::<Vec<_>>(), "due": due(state),
@@ -123,6 +145,10 @@ fn show(out: Out, state: &State) {
     }));
     let row = |label: &'static str, text: &Text| out.answer(left(&word(label), 11) + &listed(text));
     row("policy", &policy.retention.as_ref().map_or_else(|| t!("none: every checkpoint is kept"), text));
+    for (source, retention) in &policy.source_retention {
+        let rules = policy.rules_with(retention).map_or_else(|| t!("every version is kept"), text);
+        row("source", &t!("{}: {rules}", source_name(state, *source)));
+    }
     row("grace", &span(u64::from(policy.grace_s)));
     if state.has_moments() || policy.keep_moments_s.is_some() {
         row("points", &span(state.keep_moments_s().into()));
@@ -135,6 +161,13 @@ fn show(out: Out, state: &State) {
     row("forgotten", &t!("{} (the next backup deletes {over} of them permanently)", forgotten.len()));
     if let Some((count, hold)) = waits {
         row("waiting", &t!("{count} for the owner's confirmation ({}): {}", way_on(&hold), hold_text(state, &hold)));
+    }
+    if since_upgrade > 0 {
+        out.say(t!(
+            "kept only because a removed source shares their checkpoints: {}. To see them: zoneward forget \
+             --separate-sources",
+            plural(since_upgrade, "version", "versions")
+        ));
     }
     for line in previous_policy::lines(state) {
         out.say(line);

@@ -1,15 +1,15 @@
 //! Shows the space that forgetting frees.
 
+use zoneward_ops::retention::Selection;
 use zoneward_ops::retention::freed::{EstimateGap, SpaceEstimate, freed_by};
 use zoneward_ops::text::units::bytes;
-use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 
 use crate::output::Out;
 
-/// Shows what forgetting these checkpoints frees. `None` if only a lower bound is known.
-pub fn tell(out: Out, zone: &Zone, ids: &[CheckpointId]) -> Option<SpaceEstimate> {
-    let (space, unknown) = freed_by(zone, ids);
+/// Shows what forgetting a selection frees. `None` if only a lower bound is known.
+pub fn tell(out: Out, zone: &Zone, selection: &Selection) -> Option<SpaceEstimate> {
+    let (space, unknown) = freed_by(zone, selection);
     if let Some(unknown) = unknown {
         out.say(t!("after the grace period, zoneward prune can free at least {} on the targets", bytes(space.freed)));
         out.say(match unknown {

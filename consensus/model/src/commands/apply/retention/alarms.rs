@@ -14,6 +14,7 @@ use crate::retention::alarms::{
     Alarm, AlarmAnswer, AlarmCause, AlarmEvidence, AlarmFinding, AlarmVerdict, LastGood, THAT_WAS_ME,
 };
 use crate::retention::retention_policy::sudden;
+use crate::retention::versions::VersionRef;
 use crate::sources::continuous::FOLD;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -62,6 +63,7 @@ pub(crate) fn judge(change: &mut StateChange<'_>, stored: CheckpointId) {
 fn raise(change: &mut StateChange<'_>, mut new: Alarm) {
     let Some(zone) = &mut change.state.zone else { return };
     let held = new.held.clone();
+    let source = new.source;
     match zone.alarms.iter_mut().find(|alarm| alarm.source == new.source && alarm.is_open()) {
         None => zone.alarms.push(new),
         Some(open) if open.evidence.cause < new.evidence.cause => {
@@ -79,6 +81,10 @@ fn raise(change: &mut StateChange<'_>, mut new: Alarm) {
     }
     change.rows.insert(StateRow::Zone);
     // Slow corruption shows only after days. By then retention may have forgotten the last good backup.
+    let mut marked = Vec::from_iter(held.iter().map(|id| VersionRef { source, checkpoint: *id }));
+    marked.retain(|version| change.state.task_at(*version).is_some_and(|task| task.forgotten.is_some_and(|m| !m.now)));
+    let tasks = change.state.in_all_holders(&marked);
+    super::versions::set_marks(change, &tasks, None);
     for id in held {
         if let Some(checkpoint) = change.state.checkpoints.get_mut(&id)
             && let Some(mark) = checkpoint.forgotten

@@ -16,8 +16,8 @@ use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow, is_pla
 use crate::commands::owner_approval::{OwnerAction, OwnerApproval};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use crate::records::Forgotten;
-use crate::retention::redundancy;
 use crate::retention::retention_policy::{self, RetentionPolicy};
+use crate::retention::{redundancy, versions};
 
 /// Marks checkpoints as forgotten. With `skips_grace`, they leave with the next garbage collection.
 pub fn forget(
@@ -60,7 +60,7 @@ pub fn forget(
 }
 
 /// A checkpoint that has a mark can be forgotten again only to cut its grace period short.
-fn may_mark(earlier: Option<Forgotten>, skips_grace: bool) -> bool {
+pub(super) fn may_mark(earlier: Option<Forgotten>, skips_grace: bool) -> bool {
     match earlier {
         None => true,
         Some(earlier) => skips_grace && !earlier.now,
@@ -98,12 +98,14 @@ pub fn set_tags(change: &mut StateChange<'_>, id: CheckpointId, tags: &BTreeSet<
     Ok(())
 }
 
+pub(super) fn check_rules(rules: &RetentionPolicy) -> ApplyResult {
+    tags_ok(&rules.tags)?;
+    if rules.keep_something() { Ok(()) } else { Err(Refusal::Range("a retention policy that keeps nothing")) }
+}
+
 pub fn set_retention(change: &mut StateChange<'_>, rules: Option<&RetentionPolicy>) -> ApplyResult {
     if let Some(rules) = rules {
-        tags_ok(&rules.tags)?;
-        if !rules.keep_something() {
-            return Err(Refusal::Range("a retention policy that keeps nothing"));
-        }
+        check_rules(rules)?;
     }
     previous_policy::before_rules(change, rules);
     change.state.policy.retention = rules.cloned();
@@ -132,7 +134,7 @@ pub fn set_grace(change: &mut StateChange<'_>, grace_s: u32, owner: Option<&Owne
     Ok(())
 }
 
-/// Garbage collection, in the command that stores a checkpoint. Removes the checkpoints whose grace period is over, and
+/// Garbage collection, in the command that stores a checkpoint. Removes the checkpoints and versions whose grace period is over, and
 /// then the layers, former sources and sectors that nothing needs.
 pub(crate) fn collect(change: &mut StateChange<'_>, stored: CheckpointId) {
     let Some(seq) = change.state.checkpoints.get(&stored).map(|checkpoint| checkpoint.seq) else { return };
@@ -151,10 +153,12 @@ pub(crate) fn collect_for_head(change: &mut StateChange<'_>, seq: u64) {
     if change.state.is_parallel() && change.state.in_maintenance().next().is_some() {
         return;
     }
+    let leaving_tasks = versions::over(change.state);
     for id in retention_policy::over(change.state) {
         change.state.checkpoints.remove(&id);
         change.rows.insert(StateRow::Checkpoint(id));
     }
+    change.rows.extend(change.state.remove_tasks(&leaving_tasks).into_iter().map(StateRow::Checkpoint));
     crate::commands::apply::retention::abandoned::expire(change);
     crate::commands::apply::sources::continuous::expire(change);
     crate::commands::apply::sources::journals::expire(change);
@@ -173,6 +177,7 @@ pub(crate) fn collect_for_head(change: &mut StateChange<'_>, seq: u64) {
         change.state.former.remove(&source);
         change.rows.insert(StateRow::Former(source));
         crate::commands::apply::users::forget_source(change, source);
+        super::versions::forget_source(change, source);
     }
     let unneeded = retention_policy::unneeded(change.state, &needed);
     release(change, unneeded, seq);

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_base::ids::CheckpointId;
+use zoneward_base::ids::{CheckpointId, SourceId};
 
 use crate::commands::apply::authority::{check_owner_approval, use_owner_approval};
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::commands::owner_approval::{OwnerAction, OwnerApproval};
 use crate::limits::FORGET_MAX;
 use crate::retention::previous_policy::{ConfirmedChanges, PreviousSetting, RULES_MAX, WAIT_MS, is_shorter};
-use crate::retention::retention_policy::RetentionPolicy;
+use crate::retention::retention_policy::{RetentionPolicy, SourceRetention};
 
 /// The end of a wait that begins now. `None` if the zone has nothing to lose.
 fn end_of_wait(change: &StateChange<'_>) -> Option<u64> {
@@ -32,6 +32,24 @@ pub(crate) fn before_rules(change: &mut StateChange<'_>, new: Option<&RetentionP
         // Too many to evaluate. `None` takes the place of the latest ones, and keeps every backup.
         all.truncate(RULES_MAX - 1);
         all.push(PreviousSetting { value: None, until_ms });
+    }
+}
+
+pub(crate) fn before_source_rules(change: &mut StateChange<'_>, source: SourceId, new: &SourceRetention) {
+    let Some(until_ms) = end_of_wait(change) else { return };
+    if change.state.newest_task(source).is_none() {
+        return;
+    }
+    let policy = &mut change.state.policy;
+    let mut all = policy.former.sources.remove(&source).unwrap_or_default();
+    all.push(PreviousSetting { value: policy.retention_of(source).clone(), until_ms });
+    all.retain(|former| policy.keeps_less(new, &former.value));
+    if all.len() > RULES_MAX {
+        all.truncate(RULES_MAX - 1);
+        all.push(PreviousSetting { value: SourceRetention::KeepAll, until_ms });
+    }
+    if !all.is_empty() {
+        policy.former.sources.insert(source, all);
     }
 }
 
@@ -58,6 +76,10 @@ pub(crate) fn before_tags(change: &mut StateChange<'_>, id: CheckpointId, tags: 
 pub(crate) fn expire(change: &mut StateChange<'_>, credit_ms: u64) {
     let mut left = change.state.policy.former.clone();
     left.rules.retain(|former| credit_ms < former.until_ms);
+    left.sources.retain(|_, all| {
+        all.retain(|former| credit_ms < former.until_ms);
+        !all.is_empty()
+    });
     if let Some(former) = &left.moments_s
         && credit_ms >= former.until_ms
     {
@@ -83,6 +105,7 @@ pub fn confirm(change: &mut StateChange<'_>, confirmed: &ConfirmedChanges, owner
     if confirmed.moments {
         former.moments_s = None;
     }
+    former.sources.retain(|source, _| !confirmed.sources.contains(source));
     former.untagged.retain(|id, _| !confirmed.untagged.contains(id));
     change.rows.insert(StateRow::Policy);
     use_owner_approval(change, act, Some(owner));

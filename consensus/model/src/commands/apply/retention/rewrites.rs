@@ -167,10 +167,18 @@ fn use_chains(change: &mut StateChange<'_>, chains: &[RebasedChain], being_store
         let may_change = Some(checkpoint.id) == being_stored || checkpoint.is_complete() || is_idle(checkpoint);
         may_change && may_have_old_chain(checkpoint)
     };
+    let erased = BTreeMap::from_iter(chains.iter().filter_map(|it| Some((it.old.as_slice(), it.erased?))));
     let mut pool = TaskPool::default();
     for checkpoint in change.state.checkpoints.select_mut(is_affected) {
         for task in &mut checkpoint.tasks {
             if let Some(chain) = new_chains.instead_of(task.source, &task.layers, exists) {
+                if let Some(gone) = erased.get(task.layers.as_slice()) {
+                    let stats = &mut task.stats;
+                    stats.files = stats.files.saturating_sub(gone.files);
+                    stats.dirs = stats.dirs.saturating_sub(gone.dirs);
+                    stats.others = stats.others.saturating_sub(gone.others);
+                    stats.bytes = stats.bytes.saturating_sub(gone.bytes);
+                }
                 task.layers = chain;
                 pool.share(task);
                 change.rows.insert(StateRow::Checkpoint(checkpoint.id));
@@ -233,8 +241,12 @@ mod tests {
 
     #[test]
     fn a_chain_is_replaced_whole_and_in_a_parallel_zone_by_its_longest_prefix() {
-        let rebased =
-            |old: &[u8], new: &[u8]| RebasedChain { source: s::source(1), old: layers(old), new: layers(new) };
+        let rebased = |old: &[u8], new: &[u8]| RebasedChain {
+            source: s::source(1),
+            old: layers(old),
+            new: layers(new),
+            erased: None,
+        };
         let chains = [rebased(&[1, 2], &[8, 9]), rebased(&[1, 2], &[7]), rebased(&[1], &[6])];
         let instead_of = |is_parallel: bool, source: u8, chain: &[u8]| {
             let new_chains = NewChains::new(&chains, is_parallel);

@@ -12,6 +12,7 @@ use crate::commands::Command;
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::limits::FORGET_KEYS_MAX;
 use crate::records::Copy;
+use crate::retention::versions;
 use crate::sources::write_only::{copies_of, may_forget};
 
 /// Raises the feature level, unless the zone has more nodes than the proposer knew.
@@ -24,8 +25,13 @@ pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> Ap
         return Err(Refusal::State("a zone with several nodes"));
     }
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
+    let gains_versions = zone.feature_level < versions::LEVEL && level >= versions::LEVEL;
     zone.feature_level = zone.feature_level.max(level);
     change.rows.insert(StateRow::Zone);
+    if gains_versions && change.state.policy.retention.is_some() && change.state.newest().is_some() {
+        change.state.policy.keeps_whole_checkpoints = true;
+        change.rows.insert(StateRow::Policy);
+    }
     if level > crate::commands::PREVIOUS_LEVEL {
         crate::commands::apply::parallel::switch_on(change);
     }
