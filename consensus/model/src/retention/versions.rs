@@ -34,8 +34,8 @@ pub fn forget_act(versions: &[VersionRef], now: bool) -> OwnerAction<'static> {
 #[derive(Clone, Debug)]
 pub struct Version<'a> {
     pub task: &'a Task,
-    /// The checkpoint by whose number the version is known: the first one that holds it and is not forgotten, or else
-    /// the first one.
+    /// The checkpoint by whose number the version is known: the first one that holds it. While the version has no mark,
+    /// forgotten checkpoints do not count, unless it has no other.
     pub checkpoint: &'a Checkpoint,
     /// All checkpoints that hold it, oldest first.
     pub holders: Vec<&'a Checkpoint>,
@@ -94,7 +94,10 @@ impl State {
                 let versions = all.entry(task.source).or_default();
                 match versions.last_mut() {
                     Some(last) if last.is_carried_by(task) => {
-                        if last.checkpoint.forgotten.is_some() && checkpoint.forgotten.is_none() {
+                        if task.forgotten.is_none()
+                            && last.checkpoint.forgotten.is_some()
+                            && checkpoint.forgotten.is_none()
+                        {
                             last.checkpoint = checkpoint;
                         }
                         last.holders.push(checkpoint);

@@ -353,12 +353,12 @@ pub fn summary(state: &State, erasure: &Erasure) -> (&'static str, Text) {
     let grace_left_ms = erasure.grace_left_ms(state);
     if erasure.is_finished(state) {
         if erasure.targets.values().all(|target| target.is_erased()) {
-            return ("erased", t!("{names} is erased from all backups and all targets"));
+            return ("erased", t!("erased from all backups and all targets: {names}"));
         }
-        return ("erased", t!("{names} is erased from all backups, and from the targets that the zone still has"));
+        return ("erased", t!("erased from all backups, and from the targets that the zone still has: {names}"));
     }
     if erasure.verified_ms.is_some() {
-        return ("deleting", t!("{names} is in no backup any more, but some targets may still hold it"));
+        return ("deleting", t!("erased from all backups, but not yet from all targets: {names}"));
     }
     if grace_left_ms > 0 {
         let left = duration(grace_left_ms as f64 / 1000.0);
@@ -368,7 +368,7 @@ pub fn summary(state: &State, erasure: &Erasure) -> (&'static str, Text) {
         return ("waiting", t!("the erasure of {names} waits, because {} has an alarm", source_name(state, source)));
     }
     if erasure.waits_for.is_empty() {
-        return ("running", t!("{names} is being erased"));
+        return ("running", t!("the erasure of {names} is under way"));
     }
     ("waiting", t!("the erasure of {names} waits: {}", Text::join(erasure.waits_for.iter(), "; ")))
 }

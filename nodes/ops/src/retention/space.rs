@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use zoneward_base::message::Text;
 use zoneward_model::health::quotas::TargetOutlook;
 use zoneward_model::records::{State, TargetRecord};
-use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::ids::{SourceId, TargetId};
 
 use super::SET_STANDARD;
 use crate::errors::typed;
@@ -18,7 +18,8 @@ const RECENT: usize = 5;
 
 /// Lines for `status`. There are none if the zone has a retention policy, or no backup.
 pub fn lines(state: &State, outlooks: &BTreeMap<TargetId, TargetOutlook>) -> Vec<Text> {
-    if state.policy.retention.is_some() || state.newest().is_none() {
+    let has_rules = |source: &SourceId| state.policy.rules_with(state.policy.retention_of(*source)).is_some();
+    if state.policy.retention.is_some() || state.sources.keys().any(has_rules) || state.newest().is_none() {
         return Vec::new();
     }
     let mut lines = vec![t!("all checkpoints are kept, so storage use only grows. To keep fewer: {SET_STANDARD:t}")];

@@ -96,7 +96,10 @@ fn undo(g: &GlobalArgs, out: Out, zone: &mut Zone, a: &EraseArgs) -> Result<i32,
     }
     for erasure in &erasures {
         operate(g, zone, |cx| erase::cancel(cx, erasure))?;
-        out.say(t!("{} stays in the backups, and is backed up again", Text::join(erasure.order.names.iter(), ", ")));
+        out.say(t!(
+            "cancelled the erasure of {}; backups include it again",
+            Text::join(erasure.order.names.iter(), ", ")
+        ));
     }
     let names = Vec::from_iter(erasures.iter().flat_map(|erasure| &erasure.order.names));
     out.json(&serde_json::json!({"schema": "zoneward.erase-undo/1", "names": names}));
