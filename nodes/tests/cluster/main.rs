@@ -53,6 +53,7 @@ mod storage {
     pub(crate) mod borrowed_targets;
     pub(crate) mod cut_prunes;
     pub(crate) mod disaster_recovery;
+    pub(crate) mod erasure;
     pub(crate) mod failing_disks;
     pub(crate) mod freeing_space;
     pub(crate) mod friends;

@@ -57,6 +57,7 @@ mod storage {
     pub(crate) mod chosen_targets;
     pub(crate) mod copies;
     pub(crate) mod damage;
+    pub(crate) mod erase;
     pub(crate) mod forget;
     pub(crate) mod heads;
     pub(crate) mod locked_bucket;
@@ -71,6 +72,7 @@ mod storage {
     pub(crate) mod system_data;
     pub(crate) mod target_server;
     pub(crate) mod targets;
+    pub(crate) mod versions;
 }
 
 mod secrets {

@@ -14,6 +14,7 @@ mod garage;
 mod json;
 mod lan;
 pub mod letters;
+pub mod markers;
 mod process;
 mod program;
 mod rest;

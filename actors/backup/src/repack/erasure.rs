@@ -18,6 +18,7 @@ use zoneward_model::retention::retention_policy;
 use zoneward_model::sources::journals::RunRecord;
 use zoneward_sectors::ids::{SectorId, SourceId, TargetId};
 use zoneward_zone::Zone;
+use zoneward_zone::cache::{self, TrimEffort};
 use zoneward_zone::errors::ZoneError;
 
 pub use self::targets::check_targets;
@@ -140,6 +141,7 @@ pub fn advance(zone: &mut Zone) -> Result<bool, ZoneError> {
             NextStep::Verified => {
                 // It is refused if a checkpoint was stored meanwhile. The next call examines that too.
                 zone.chore(|authority| authority.offer(Command::Erase { step: ErasureStep::Verified { id, newest } }))?;
+                cache::trim(zone, TrimEffort::IfDue);
                 continue;
             }
             NextStep::Prune => {

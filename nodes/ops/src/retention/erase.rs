@@ -113,8 +113,11 @@ pub fn plan(zone: &Zone, typed_paths: &[PathBuf]) -> Result<ErasurePlan, Failure
         )
         .help(t!("add these paths to the command: {}", Text::join(links, " "))));
     }
-    let is_closed = paths.iter().any(|erased| preview.closed.contains(&erased.source));
-    if preview.checkpoints == 0 && preview.sectors == 0 && !is_closed && paths.iter().all(|it| !it.path.is_empty()) {
+    // The preview reads neither write-only catalogs nor journals.
+    let may_be_unseen =
+        paths.iter().any(|erased| preview.closed.contains(&erased.source) || !state.bases(erased.source).is_empty());
+    if preview.checkpoints == 0 && preview.sectors == 0 && !may_be_unseen && paths.iter().all(|it| !it.path.is_empty())
+    {
         let what = t!("no backup contains {}", Text::join(names.iter(), ", "));
         return Err(Failure::new(table::NO_SUCH_PATH, what).help(FIND));
     }
@@ -183,13 +186,20 @@ fn pattern(source: &Source, path: &[u8]) -> String {
     pattern
 }
 
-/// Orders an erasure. With `now` it has no grace period.
+/// Orders an erasure, unless the same one is under way. With `now` it has no grace period, and replaces those that wait.
 pub fn order(
     cx: &OpContext,
     plan: &ErasurePlan,
     now: bool,
     unlock: OwnerKeyPrompt<'_>,
 ) -> Result<OpOutcome<ErasureId>, Failure> {
+    let state = cx.state();
+    let earlier = Vec::from_iter(state.erasures().iter().filter(|erasure| erasure.verified_ms.is_none()));
+    let is_same =
+        |erasure: &&&Erasure| erasure.order.paths == plan.paths && (!now || erasure.grace_left_ms(&state) == 0);
+    if let Some(same) = earlier.iter().find(is_same) {
+        return Ok(OpOutcome::new(same.order.id));
+    }
     let keys = cx.read_zone(unlock)?;
     let mut order = ErasureOrder {
         id: ErasureId::random(),
@@ -232,25 +242,24 @@ pub fn order(
     let id = order.id;
     let owner = owner_word(&keys, &cx.state(), order.act())?;
     cx.propose(Command::Erase { step: ErasureStep::Order { order, owner } })?;
+    for replaced in earlier.iter().filter(|erasure| now && erasure.order.paths.is_subset(&plan.paths)) {
+        if replaced.grace_left_ms(&cx.state()) > 0 {
+            cx.propose(Command::Erase { step: ErasureStep::Cancel { id: replaced.order.id } })?;
+        }
+    }
     changes::note(cx, ChangeKind::Erased, plan.names.clone());
     Ok(OpOutcome::with_warnings(id, warnings))
 }
 
-/// The erasures that are not verified yet and have one of these typed paths. Without a path, all of them.
-pub fn unverified(zone: &Zone, typed_paths: &[PathBuf]) -> Result<Vec<Erasure>, Failure> {
-    let mut paths = Vec::new();
+/// The erasures that were ordered for one of these typed paths. An erased source is no longer there to be looked up.
+pub fn ordered_for(zone: &Zone, typed_paths: &[PathBuf]) -> Result<Vec<Erasure>, Failure> {
+    let mut names = Vec::new();
     for text in typed_paths {
-        paths.extend(paths_of(zone, text)?);
+        names.push(show_path(&stored_names::typed(zone, text)?.1));
+        names.extend(paths_of(zone, text).into_iter().flatten().map(|erased| name_of(zone.state(), &erased)));
     }
-    let is_meant = |erasure: &&Erasure| paths.is_empty() || paths.iter().any(|path| erasure.order.paths.contains(path));
-    Ok(zone
-        .state()
-        .erasures()
-        .iter()
-        .filter(|erasure| erasure.verified_ms.is_none())
-        .filter(is_meant)
-        .cloned()
-        .collect())
+    let is_meant = |erasure: &&Erasure| erasure.order.names.iter().any(|name| names.contains(name));
+    Ok(zone.state().erasures().iter().filter(is_meant).cloned().collect())
 }
 
 /// Cancels an erasure, and lets backups store its paths again.

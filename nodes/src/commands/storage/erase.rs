@@ -38,7 +38,16 @@ pub fn erase(g: &GlobalArgs, out: Out, a: &EraseArgs) -> Result<i32, Failure> {
         return undo(g, out, &mut zone, a);
     }
     zoneward_ops::zone::recover::refuse_while_pending(zone.home.dir())?;
-    let plan = erase::plan(&zone, &a.paths)?;
+    let plan = match erase::plan(&zone, &a.paths) {
+        // The command is typed again after it was interrupted, or while a target is missing.
+        Err(f) if f.is(table::NO_SUCH_PATH) && !erase::ordered_for(&zone, &a.paths)?.is_empty() => {
+            if a.apply {
+                carry_out(g, &mut zone)?;
+            }
+            return Ok(report(out, &zone, &erase::ordered_for(&zone, &a.paths)?));
+        }
+        plan => plan?,
+    };
     tell(out, zone.state(), &plan, a.apply);
     if !a.apply {
         let grace = span(zone.state().policy.grace_s.into());
@@ -86,9 +95,11 @@ fn tell(out: Out, state: &State, plan: &ErasurePlan, is_applied: bool) {
 }
 
 fn undo(g: &GlobalArgs, out: Out, zone: &mut Zone, a: &EraseArgs) -> Result<i32, Failure> {
-    let mut erasures = erase::unverified(zone, &a.paths)?;
+    let mut erasures = erase::ordered_for(zone, &a.paths)?;
+    erasures.retain(|erasure| erasure.verified_ms.is_none());
     if a.paths.is_empty() {
-        erasures.retain(|erasure| erasure.can_be_cancelled(zone.state()));
+        erasures
+            .extend(zone.state().erasures().iter().filter(|erasure| erasure.can_be_cancelled(zone.state())).cloned());
     }
     if erasures.is_empty() {
         return Err(Failure::new(table::CHANGE_REFUSED, "no such erasure is in its grace period")
