@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::{CheckpointState, State};
 use zoneward_model::retention::retention_policy::over;
+use zoneward_model::retention::versions;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -62,18 +63,24 @@ pub struct DuePrune {
     pub works_alone: bool,
 }
 
-/// How many checkpoints have left the state, and how many leave with the next one.
+/// How many checkpoints and tasks have left the state, and how many leave with the next checkpoint.
 fn leavers(state: &State) -> (u64, u64) {
-    (state.next_seq.saturating_sub(state.checkpoints.len() as u64), over(state).len() as u64)
+    let tasks_left: usize = state.history().map(|checkpoint| checkpoint.forgotten_sources.len()).sum();
+    let checkpoints_left = state.next_seq.saturating_sub(state.checkpoints.len() as u64);
+    (checkpoints_left + tasks_left as u64, (over(state).len() + versions::over(state).len()) as u64)
 }
 
 fn is_quick(state: &State) -> bool {
     state.layers.values().flat_map(|l| &l.parts).map(|p| p.length).sum::<u64>() <= QUICK_LEN
 }
 
-/// True if a sector or layer is left that was written by a checkpoint which does not stay.
+/// True if a sector or layer is left that was written by a checkpoint which does not stay with all its versions.
 fn has_leftovers(state: &State) -> bool {
-    let stay: BTreeSet<_> = staying(state).chain(state.running_all()).map(|c| c.id).collect();
+    let whole = staying(state).filter(|checkpoint| checkpoint.forgotten_sources.is_empty());
+    let mut stay: BTreeSet<_> = whole.chain(state.running_all()).map(|c| c.id).collect();
+    for task in versions::over(state) {
+        stay.remove(&task.checkpoint);
+    }
     let sectors = state.sectors.values().filter(|s| !s.system).map(|s| s.checkpoint);
     sectors.chain(state.layers.values().map(|l| l.checkpoint)).any(|id| !stay.contains(&id))
 }
