@@ -3,7 +3,6 @@ use zoneward_model::records::CheckpointState;
 use zoneward_sectors::ids::{LayerId, NodeId};
 
 use zoneward_model::records::{Checkpoint, CheckpointKind, Task, TaskState};
-use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::SourceId;
 
 use super::series::HOUR_MS;
@@ -261,7 +260,7 @@ fn within_the_limits_the_oldest_go_and_only_much_waits_for_a_person() {
     );
     let both = |goes: &[CheckpointId]| checked(goes).or((goes.len() > 2).then(|| much.clone()));
     assert_eq!(
-        within_limits(&selection(due), &|goes| both(&goes.checkpoints)),
+        within_limits(&selection(due.clone()), &|goes| both(&goes.checkpoints)),
         ExpiredCheckpoints { goes: selection(ids(&[1, 3])), waits: Some((3, much.clone())) }
     );
 }
