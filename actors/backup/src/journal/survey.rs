@@ -80,6 +80,16 @@ fn record(zone: &mut Zone, search: JournalSearch<'_>, reads_all: bool) -> Result
 }
 
 impl Timeline {
+    /// True unless the target's journals are known to have no change that `is_meant` selects by its source and time.
+    pub(crate) fn may_have_changes(&self, target: TargetId, is_meant: impl Fn(SourceId, u64) -> bool) -> bool {
+        let mut on_target = self.journals.iter().filter(|it| it.copies.iter().any(|copy| copy.place == target));
+        !self.listed.contains(&target)
+            || on_target.any(|journal| {
+                let mut changes = journal.moments().filter(|(_, moment)| !moment.parts.is_empty());
+                journal.doubt.is_some() || changes.any(|(source, moment)| is_meant(source, moment.at_ms))
+            })
+    }
+
     /// Finds the copies with pending changes that their targets have lost or truncated, and marks them as damaged. The
     /// journals in `passed` were not looked for.
     pub fn find_missing(&mut self, zone: &Zone, passed: &BTreeSet<CopyId>) -> Vec<NoReadableCopy> {

@@ -71,6 +71,8 @@ struct RecoveryPointClassifier {
     /// The bases of each present source, oldest first.
     bases: BTreeMap<SourceId, Vec<RecoveryPointBase>>,
     has_owners_prune: bool,
+    /// The sources that an erasure has removed.
+    erased: BTreeSet<SourceId>,
     /// How long recovery points are kept.
     stay_ms: u64,
 }
@@ -87,7 +89,9 @@ impl RecoveryPointClassifier {
             }
         }
         let bases_of = |id: SourceId| Vec::from_iter(state.bases(id).into_iter().map(|(_, _, base)| base));
+        let erased = state.erasures().iter().flat_map(|erasure| erasure.order.whole_sources());
         Self {
+            erased: erased.filter(|source| state.source_ever(*source).is_none()).collect(),
             folded,
             foldable,
             bases: state.sources.keys().map(|id| (*id, bases_of(*id))).collect(),
@@ -97,7 +101,7 @@ impl RecoveryPointClassifier {
     }
 
     fn of(&self, source: SourceId, moment: &RecoveryPoint, now_ms: u64) -> RecoveryPointStatus {
-        if is_compacted(&self.folded, moment.run, moment.number) {
+        if is_compacted(&self.folded, moment.run, moment.number) || self.erased.contains(&source) {
             return RecoveryPointStatus::Spent;
         }
         let bases = self.bases.get(&source).map(Vec::as_slice).unwrap_or_default();

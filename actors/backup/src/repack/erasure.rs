@@ -15,7 +15,6 @@ use zoneward_model::commands::Command;
 use zoneward_model::records::State;
 use zoneward_model::retention::erasure::{Erasure, ErasureStep};
 use zoneward_model::retention::retention_policy;
-use zoneward_model::sources::journals::RunRecord;
 use zoneward_sectors::ids::{SectorId, SourceId, TargetId};
 use zoneward_zone::Zone;
 use zoneward_zone::cache::{self, TrimEffort};
@@ -89,17 +88,13 @@ fn has_older_moments(state: &State, erasure: &Erasure, source: SourceId) -> bool
     if !state.sources.contains_key(&source) {
         return false;
     }
-    let is_on_older_base =
-        state.newest_task(source).is_some_and(|task| task.base.is_some() && task.as_of_ms <= erasure.ordered_ms);
+    let bases = state.bases(source);
+    let older = bases.iter().filter(|(_, task, _)| task.as_of_ms <= erasure.ordered_ms);
+    let older = BTreeSet::from_iter(older.map(|(_, _, base)| base.id));
+    let newest = state.newest_task(source).and_then(|task| task.base.as_ref());
     let mut runs = state.journals().flat_map(|(_, journal)| &journal.runs);
-    is_on_older_base || runs.any(|run| run.source == source && run.waits && is_older_run(state, erasure, run))
-}
-
-/// Whether a run of a journal began before the erased paths were excluded.
-fn is_older_run(state: &State, erasure: &Erasure, run: &RunRecord) -> bool {
-    let bases = state.bases(run.source);
-    let is_newer = bases.iter().any(|(_, task, base)| base.id == run.base && task.as_of_ms > erasure.ordered_ms);
-    erasure.order.sources().contains(&run.source) && !is_newer
+    newest.is_some_and(|base| older.contains(&base.id))
+        || runs.any(|run| run.source == source && run.waits && older.contains(&run.base))
 }
 
 /// A value that changes when [`advance`] may get further than before. `None` if it has nothing to do.
@@ -115,7 +110,7 @@ pub fn situation(state: &State) -> Option<u64> {
     if !has_work || state.rewriting().is_some() {
         return None;
     }
-    (state.next_seq, state.newest().map(|newest| newest.id), state.journals().count()).hash(&mut hash);
+    (state.next_seq, state.newest().map(|newest| newest.id)).hash(&mut hash);
     for target in state.targets.values() {
         (&target.reached_by, target.paused).hash(&mut hash);
     }

@@ -36,13 +36,13 @@ const REST: Duration = Duration::from_secs(600);
 /// The pause while a node reads stored data.
 const READ_REST: Duration = Duration::from_secs(10);
 
-/// The longest pause of an erasure. Locks end and nodes return without a change of the state.
-const ERASURE_REST: Duration = Duration::from_secs(3600);
+/// The longest pause of an erasure. Journals go, locks end and nodes return without a change of its situation.
+const ERASURE_REST_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(crate) struct PrunePlanner {
-    /// The situation in which erasures last got no further, and when.
-    erasures_tried: Option<(u64, Instant)>,
+    /// The situation in which erasures last got no further, when that was, and the pause until the next try.
+    erasures_tried: Option<(u64, Instant, Duration)>,
     pub measured: Option<DeadData>,
     pub no_room: Option<NoSpaceReport>,
     /// The end of a pause, and the zone's newest checkpoint when it began. Another checkpoint ends it too.
@@ -147,7 +147,7 @@ fn next(state: &State, node: &Arc<RunningNode>) -> Option<PruningStep> {
     }
     if let Some(situation) = erasure::situation(state) {
         let tried = node.memory.pruning(|p| p.erasures_tried);
-        if tried.is_none_or(|(then, at)| then != situation || at.elapsed() >= ERASURE_REST) {
+        if tried.is_none_or(|(then, at, pause)| then != situation || at.elapsed() >= pause) {
             return Some(PruningStep::Erase(situation));
         }
     }
@@ -228,7 +228,13 @@ fn erase(node: &Arc<RunningNode>, situation: u64) -> Result<bool, ZoneError> {
         // The gate has stopped it.
         Err(_) => return Ok(false),
     }
-    node.memory.pruning(|p| p.erasures_tried = Some((situation, Instant::now())));
+    node.memory.pruning(|p| {
+        let pause = match p.erasures_tried {
+            Some((then, _, pause)) if then == situation => (2 * pause).min(ERASURE_REST_MAX),
+            _ => READ_REST,
+        };
+        p.erasures_tried = Some((situation, Instant::now(), pause));
+    });
     Ok(true)
 }
 

@@ -194,9 +194,12 @@ pub fn order(
     unlock: OwnerKeyPrompt<'_>,
 ) -> Result<OpOutcome<ErasureId>, Failure> {
     let state = cx.state();
-    let earlier = Vec::from_iter(state.erasures().iter().filter(|erasure| erasure.verified_ms.is_none()));
-    let is_same =
-        |erasure: &&&Erasure| erasure.order.paths == plan.paths && (!now || erasure.grace_left_ms(&state) == 0);
+    let earlier = Vec::from_iter(state.erasures().iter().filter(|erasure| !erasure.is_finished(&state)));
+    // The user may have removed the pattern of a verified erasure, and backed the paths up again.
+    let is_done_or_open = |erasure: &Erasure| erasure.verified_ms.is_none() || plan.preview.sectors == 0;
+    let is_same = |erasure: &&&Erasure| {
+        erasure.order.paths == plan.paths && is_done_or_open(erasure) && (!now || erasure.grace_left_ms(&state) == 0)
+    };
     if let Some(same) = earlier.iter().find(is_same) {
         return Ok(OpOutcome::new(same.order.id));
     }

@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
 use zoneward_model::records::{MemberState, Source, State};
 use zoneward_model::sources::names::SourceName;
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -120,6 +121,11 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
             next_commands::path(&old.path)
         )));
     }
+    let predecessor = if old.is_none() { super::choice::predecessor(&state, &new) } else { None };
+    if predecessor.is_some_and(|former| state.is_being_erased(former.id)) {
+        let what = t!("{} is being erased, and cannot be backed up until that is done", show_path(&new.path));
+        return Err(Failure::new(table::CHANGE_REFUSED, what).help("zoneward erase --status"));
+    }
     let source = match (old, &request.readers) {
         (None, _) => Source { targets: super::choice::of_former(&state, &new), ..new },
         (Some(old), SourceReaders::These(_)) => Source { nodes: new.nodes, ..old.clone() },
@@ -131,6 +137,9 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
     };
     let put = SourcePut { settings: &request.settings, dry_run: request.dry_run, seen: None, notes };
     let mut change = put.run(cx, old.cloned(), source)?;
+    if let Some(retention) = predecessor.and_then(|former| state.policy.source_retention.get(&former.id)) {
+        cx.propose(Command::SetSourceRetention { source: change.source.id, retention: retention.clone() })?;
+    }
     // Naming a source that another node added allows it too. A dfs name does not: it may lead anywhere by now.
     let state = cx.state();
     if let Some(consent) = cx.consent(&state)

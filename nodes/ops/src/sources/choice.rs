@@ -81,9 +81,13 @@ fn notes_of_copies(source: &Source, copies: Vec<EarlierCopies<'_>>) -> Vec<Text>
 
 /// The choice that a source had before it was removed, as far as its targets stay.
 pub(super) fn of_former(state: &State, new: &Source) -> TargetChoice {
-    let tasks = state.complete().into_iter().rev().flat_map(|c| &c.tasks);
-    let former =
-        tasks.filter_map(|t| state.former.get(&t.source)).find(|s| (&s.path, &s.nodes) == (&new.path, &new.nodes));
+    let former = predecessor(state, new);
     let stays = |id: &TargetId| state.targets.get(id).is_some_and(|t| !t.leaving);
     former.iter().flat_map(|s| &s.targets).copied().filter(stays).collect()
+}
+
+/// The removed source that a new one replaces.
+pub(super) fn predecessor<'a>(state: &'a State, new: &Source) -> Option<&'a Source> {
+    let tasks = state.history().rev().flat_map(|c| &c.tasks);
+    tasks.filter_map(|t| state.former.get(&t.source)).find(|s| (&s.path, &s.nodes) == (&new.path, &new.nodes))
 }

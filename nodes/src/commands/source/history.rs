@@ -29,7 +29,7 @@ pub(super) fn history(out: Out, zone: &Zone, text: &OsStr) -> Result<i32, Failur
         let figures = figures.map(|figure| right(&figure, 9)).join(" ");
         format!("{}  {} {figures}  {kept}", right(number, 5), left(time, 19))
     };
-    let heads = [word("files"), word("size"), word("new"), word("changed"), word("removed"), word("added")];
+    let heads = [listed(t!("files")), word("size"), word("new"), word("modified"), word("removed"), word("added")];
     out.head(row("#", &word("time"), heads, &word("kept")));
     for ListedVersion { version, reasons } in &all {
         let stats = &version.task.stats;

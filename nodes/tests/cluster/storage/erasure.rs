@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::Value;
 
 use crate::support::markers::{self, CONTENT};
-use crate::support::{Bench, Zone, daemon, files_below, noise, text, until, until_or_tell, write_file};
+use crate::support::{Bench, Zone, daemon, files_below, last_json, noise, text, until, until_or_tell, write_file};
 
 fn state_of(status: &Value) -> &str {
     status["erasures"][0]["state"].as_str().unwrap()
@@ -69,7 +69,7 @@ fn an_erasure_waits_for_a_node_that_is_off_and_covers_its_offline_backup() {
     });
     assert!(text(&ordered).contains("is offline"), "{}", text(&ordered));
     zone.start(2);
-    let is_erased = || (state_of(&zone.json(0, &["erase", "--status"])) == "erased").then_some(());
+    let is_erased = || (state_of(&last_json(&zone.run(0, &["--json", "erase", "--status"]))) == "erased").then_some(());
     until_or_tell("the zone has erased it", is_erased, || text(&zone.run(0, &["erase", "--status"])));
     let homes = [0, 1, 2].map(|node| zone.home(node));
     let places =

@@ -189,13 +189,18 @@ fn duplicates_are_named_and_stay_and_a_hard_link_must_be_erased_too() {
 
 #[test]
 fn a_file_is_erased_although_no_checkpoint_and_no_line_names_its_content_any_more() {
-    let b = with_two_targets();
-    b.write("src/a-photo", noise(1, 600_000));
-    b.write("src/erased-name.img", [CONTENT.as_bytes(), &noise(2, 4 << 20)].concat());
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target", "--sector-min", "8MiB"]);
+    b.expect(0, &["target", "add", "second"]);
+    b.write("src/a-photo", noise(1, 60_000));
+    b.write("src/erased-name.img", [CONTENT.as_bytes(), &noise(2, 12 << 20)].concat());
     b.expect(0, &["backup", "src"]);
+    // The copy keeps the first sector, while the one with the image's line is deleted.
+    b.write("other/copy", noise(1, 60_000));
+    b.expect(0, &["backup", "other"]);
     fs::remove_file(b.path(ERASED[1])).unwrap();
-    b.expect(0, &["backup", "--full"]);
-    b.expect(0, &["forget", "1", "--apply", "--now"]);
+    b.expect(0, &["backup", "--full", "src"]);
+    b.expect(0, &["forget", "1", "--source", "src", "--apply", "--now"]);
     b.expect(0, &["backup"]);
     assert!(!places(&b).is_empty());
     b.expect(0, &erase(&ERASED[1..2], &["--apply", "--now"]));

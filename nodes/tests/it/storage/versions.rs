@@ -113,6 +113,9 @@ fn a_removed_source_keeps_only_its_own_versions() {
     let b = Bench::new();
     with_removed_source(&b);
     assert_eq!((kept(&b, "src"), kept(&b, "vms")), (vec![4, 5], vec![2, 3]));
+    b.expect(0, &["retention", "set", "--source", "vms", "--keep-all"]);
+    b.expect(0, &["backup", "vms"]);
+    assert_eq!(b.json(&["source", "history", "vms"])["retention"], "keep_all");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Proves that a target no longer has the files which a verified erasure has deleted. A deletion alone does not show
 //! that: buckets and target servers may keep deleted files.
 
+use std::collections::BTreeMap;
+
 use zoneward_model::commands::Command;
 use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_model::records::State;
@@ -12,8 +14,8 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::dropped;
 
-use super::is_older_run;
 use crate::copies::bucket_locks;
+use crate::journal::timeline::Timeline;
 
 /// The targets on which the zone has deleted all files of a verified erasure, and that are not confirmed yet.
 pub(super) fn awaiting_proof<'a>(state: &'a State, erasure: &'a Erasure) -> impl Iterator<Item = TargetId> {
@@ -28,13 +30,17 @@ pub fn check_targets(zone: &mut Zone) -> Result<(), ZoneError> {
     if zone.state().erasures().iter().all(|erasure| awaiting_proof(zone.state(), erasure).next().is_none()) {
         return Ok(());
     }
-    crate::journal::survey::record_all(zone)?;
+    let journals = Timeline::with_marks(zone, &[]);
     let state = zone.shared_state();
     for erasure in state.erasures() {
         for id in awaiting_proof(&state, erasure) {
             let Some(target) = zone.target(id).cloned() else { continue };
             let Some(record) = erasure.targets.get(&id) else { continue };
-            match find(zone, erasure, (id, record), &*target) {
+            let found = match has_older_journal(&state, &journals, erasure, id) {
+                true => Ok(TargetFinding::Journal),
+                false => find(zone, (id, record), &*target),
+            };
+            match found {
                 Ok(finding) if Some(finding) == record.finding => {}
                 Ok(finding) => {
                     zone.propose(Command::Erase {
@@ -49,16 +55,24 @@ pub fn check_targets(zone: &mut Zone) -> Result<(), ZoneError> {
     Ok(())
 }
 
+/// True if a target may have a journal with changes from before the first backup that excluded the erased paths.
+fn has_older_journal(state: &State, journals: &Timeline, erasure: &Erasure, target: TargetId) -> bool {
+    let mut excluded_since_ms = BTreeMap::new();
+    for source in erasure.order.sources() {
+        let first = state.bases(source).into_iter().find(|(_, task, _)| task.as_of_ms > erasure.ordered_ms);
+        excluded_since_ms.insert(source, first.map_or(u64::MAX, |(_, _, base)| base.read_ms));
+    }
+    journals.may_have_changes(target, |source, at_ms| excluded_since_ms.get(&source).is_some_and(|ms| at_ms <= *ms))
+}
+
 fn find(
     zone: &mut Zone,
-    erasure: &Erasure,
     (id, record): (TargetId, &TargetErasure),
     target: &dyn Target,
 ) -> Result<TargetFinding, TargetError> {
     let alias = zone.keys().alias(id);
     let before = zone.shared_state();
     let listing = target.list(alias)?;
-    let journals = target.journals().lengths(alias)?;
     // Other nodes may write and delete files during the listing.
     zone.refresh();
     let state = zone.state();
@@ -66,12 +80,6 @@ fn find(
     let count = listing.sectors.iter().filter(|(copy, _)| !is_known(copy)).count() as u64;
     if count > 0 {
         return Ok(TargetFinding::UnknownSectors { count });
-    }
-    for (listed, _) in journals {
-        let known = state.journals().find(|(journal, _)| *journal == listed);
-        if known.is_none_or(|(_, journal)| journal.runs.iter().any(|run| is_older_run(state, erasure, run))) {
-            return Ok(TargetFinding::Journal);
-        }
     }
     let protection = target.versioning().protection()?;
     let has_locks = protection.locks == Some(true);
