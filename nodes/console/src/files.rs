@@ -28,7 +28,7 @@ use super::{MenuEntry, Page, PageRequest, PageResult};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
-use crate::widgets::parts::{StatusColor, callout, command, english_sentence, moment_warnings, name};
+use crate::widgets::parts::{StatusColor, callout, command, english_sentence, moment_warnings, name, warnings};
 
 #[cfg(test)]
 pub use self::examples::examples;
@@ -209,14 +209,17 @@ fn page(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Page {
         (_, Some(reading)) => being_read(v, reading),
         (Some(on), None) => {
             let above = html! {
-                (super::alarm::notices(v, &f.alarms))
+                (super::alarm::notices(v, &f.alarms)) (warnings(v, &f.deleted_versions))
                 @if v.is_owner() { @if let Some(id) = &f.database {
                     p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Restore a table or database")) } }
                 } }
                 div.row.views { (moments(v, a, f)) (grid::other_view(v, a, f)) }
                 (continuous(v, a, f)) (closed(v, a, f, on.seq))
             };
-            html! { (above) (rows::list(v, a, f, on.seq, html_len(&top) + rows::html_len(&above))) }
+            let below = html! { @if let Some(source) = &f.source {
+                p { a href=(v.to(addresses::history(&source.id))) { (say!(v, "Version history of this source")) } }
+            } };
+            html! { (above) (rows::list(v, a, f, on.seq, html_len(&top) + html_len(&above) + html_len(&below))) (below) }
         }
     };
     let title = match (a.q.as_str(), a.at.as_str()) {
@@ -310,16 +313,17 @@ fn moments(v: &PageRequest, a: &FilesQuery, f: &FilesView) -> Html {
     let day = started.map(|at| at.to_zoned_datetime(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
+    let (earlier, later) = f.source.as_ref().map_or((&f.earlier, &f.later), |source| (&source.earlier, &source.later));
     // The newest backup precedes the newest recovery point.
-    let earlier = if a.moments { &f.on } else { &f.earlier };
+    let earlier = if a.moments { &f.on } else { earlier };
     let has_newer = f.later.is_some() || (a.on.is_some() && !f.continuous.is_empty());
     html! {
         @if a.time.is_some() {
             div.row { (link(a.with_on(None), say!(v, "Newest"))) }
-        } @else if earlier.is_some() || has_newer {
+        } @else if earlier.is_some() || f.earlier.is_some() || has_newer {
             div.row.moments {
                 @if let Some(earlier) = earlier { (link(a.with_on(Some(earlier.seq)), say!(v, "‹ Earlier"))) }
-                @if let Some(later) = &f.later { (link(a.with_on(Some(later.seq)), say!(v, "Later ›"))) }
+                @if let Some(later) = later { (link(a.with_on(Some(later.seq)), say!(v, "Later ›"))) }
                 @if has_newer { (link(a.with_on(None), say!(v, "Newest"))) }
                 form.row action=(v.to("files")) {
                     @if a.q.is_empty() { input type="hidden" name="at" value=(a.at); } @else { input type="hidden" name="q" value=(a.q); }

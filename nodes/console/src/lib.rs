@@ -16,6 +16,7 @@
 //! | `widgets::work`, `widgets::days`, `widgets::disks` | parts that several pages show |
 //! | `alarm`, `moments` | suspect backups; the covered times of a continuous source |
 //! | `files` + `restores` | finding and restoring files. They share the parts that list paths and put them back |
+//! | `history` | the versions of one source |
 //! | `plain_language`, `to_do`, `pause` | problems in plain words, and the buttons that repair them |
 //! | `jobs`, `checks`, `activity` | work that runs or has run |
 //! | `home`, `safety`, `stats`, `setup` | how the zone does, what takes its space, and its settings |
@@ -38,6 +39,7 @@ mod alarm;
 pub mod assistant;
 mod checks;
 mod files;
+mod history;
 mod home;
 mod jobs;
 mod language;
@@ -101,7 +103,7 @@ fn configure(config: &mut ServiceConfig) {
         ))
         .configure(crate::access::people::configure);
     setup::configure(config);
-    config.service(stats::show);
+    config.service((stats::show, history::show, history::undelete));
     config.service((alarm::show, alarm::archive, alarm::that_was_me));
     config.service((moments::show, jobs::begin, jobs::show, jobs::stop));
     config.service((
@@ -155,6 +157,7 @@ fn examples() -> Vec<Example> {
         setup::examples(),
         stats::examples(),
         files::examples(),
+        history::examples(),
         moments::examples(),
         jobs::examples(),
         restores::examples(),

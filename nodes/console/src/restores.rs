@@ -83,7 +83,7 @@ fn page(v: &PageRequest, r: &RestoreView) -> Page {
     let body = html! {
         @if v.is_owner() { (back(v, "activity", say!(v, "Activity"))) } @else { (back(v, "files", say!(v, "All files"))) }
         (hero(tone, tone.icon(), &first, second, action))
-        div #alarms .stack data-live { (super::alarm::notices(v, &r.alarms)) }
+        div #alarms .stack data-live { (super::alarm::notices(v, &r.alarms)) (crate::widgets::parts::warnings(v, &r.deleted_versions)) }
         div #progress data-live { @if r.ended.is_none() { (progress(v, r)) } }
         section #failed data-live { (failures(v, r)) }
         section #facts data-live { (facts(v, r)) (notes(v, r)) (moment_warnings(v, &r.taken, &r.doubts)) }

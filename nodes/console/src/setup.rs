@@ -2,6 +2,7 @@
 
 mod applications;
 mod device;
+mod erasures;
 #[cfg(test)]
 mod examples;
 pub mod load;
@@ -114,6 +115,7 @@ fn page(v: &PageRequest, setup: &Setup) -> Page {
                 a.button href=(v.to("notices")) { (say!(v, "Set up alerts")) }
             }
         }
+        (erasures::section(v, &setup.erasures))
         (list(v, "sources", [say!(v, "Sources"), say!(v, "Add a source")], sources.is_empty().then_some(no_source), sources))
         (list(v, "targets", [say!(v, "Targets"), say!(v, "Add a target")], targets.is_empty().then_some(no_target), targets))
         (list(v, "devices", [say!(v, "Nodes"), say!(v, "Add a node")], (devices.len() < 2).then_some(one_device), devices))

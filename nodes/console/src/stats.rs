@@ -4,7 +4,6 @@
 use actix_web::get;
 use actix_web::web::Data;
 use maud::{Html, html};
-use zoneward_base::message::Text;
 use zoneward_http::api::Api;
 use zoneward_http::api::protocol::names::unescaped;
 use zoneward_http::api::queries::stats::{self as queries, PathStatsView, StatsView};
@@ -16,9 +15,7 @@ use crate::files::being_read;
 use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
-use crate::widgets::parts::{
-    Icon, StatusColor, back, callout, command, english_sentence, figure, heading, icon, name, named,
-};
+use crate::widgets::parts::{Icon, back, command, english_sentence, figure, heading, icon, name, named, warnings};
 use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 #[get("/stats")]
@@ -100,10 +97,6 @@ fn legend(v: &PageRequest) -> Html {
             li.shared { (say!(v, "Shared: other files have the same content")) }
         }
     }
-}
-
-fn warnings(v: &PageRequest, all: &[Text]) -> Html {
-    html! { @for warning in all { (callout(StatusColor::Warn, html! { p { (english_sentence(v, warning)) } })) } }
 }
 
 fn path_page(v: &PageRequest, at: &str, view: &PathStatsView) -> Page {

@@ -20,6 +20,7 @@
 //! | [`zone::feature_level`] | whether all devices understand a feature level, and raising the zone to it |
 //! | [`moments`] | the moment that a request took, and the times that are covered |
 //! | [`paths::patterns`], [`paths::source_paths`], [`paths::stored_names`] | typed patterns and paths: the sources that they mean, and their names in a backup |
+//! | [`paths::diff`] | the entries that differ between two backups |
 //! | [`stats`] | the space, growth and cost of each source, and the largest paths |
 //! | [`restore`], [`workloads`] | restores of files; restores, starts and drills of databases and machines |
 //! | [`health::alarms`] | the warning of suspect files, and the undo of their corruption |

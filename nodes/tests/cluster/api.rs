@@ -10,6 +10,7 @@ mod events;
 mod files;
 mod forget;
 mod getting_back;
+mod history;
 mod manual;
 mod moments;
 mod names;

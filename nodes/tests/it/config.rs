@@ -158,6 +158,7 @@ fn a_file_with_a_mistake_changes_nothing_and_the_error_has_its_line() {
             2,
             "cannot be backed up continuously",
         ),
+        ("[[source]]\npath = 'private'\nkeep-all = true\nkeep-last = 1", 3, 2, "cannot be combined"),
         ("[[source]]\npath = 'share/'", 1, 2, "an earlier table"),
         ("[[source]]\npath = 'postgres://a'\nfrom = 'CLOSED'", 1, 8, "postgres://a"),
         ("[[target]]\nname = 'inner'\nurl = 'new/inner'", 3, 4, "overlap"),
@@ -217,6 +218,39 @@ fn later_changes_show_and_go_only_when_asked_and_no_backup_goes() {
     expect(&b, 0, &moved, &["apply", "--remove"]);
     assert!(!export(&b).contains("usb"));
     b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn a_sources_shorter_policy_waits_unless_the_owner_applies_it() {
+    let b = bench();
+    expect(&b, 0, &format!("{SMALL}keep-all = true"), &["apply", "--init"]);
+    b.expect(0, &["backup"]);
+    let own = || b.json(&["source", "history", "src"])["retention"].clone();
+    let waits = || b.expect(0, &["retention", "show"]).contains("previous policy also applies");
+    expect(&b, 0, SMALL, &["apply"]);
+    assert_eq!(own(), "keep_all");
+
+    expect(&b, 0, &format!("{SMALL}keep-last = 5"), &["apply"]);
+    assert!(waits());
+    expect(&b, 0, &format!("{SMALL}keep-daily = 7"), &["apply"]);
+    assert_eq!([&own()["rules"]["last"], &own()["rules"]["daily"]], [5, 7]);
+    expect(&b, 0, &format!("{SMALL}keep-last = 2"), &["apply", "--owner"]);
+    assert!(!waits());
+    expect(&b, 0, SMALL, &["apply", "--remove"]);
+    assert_eq!(own(), "inherit");
+}
+
+#[test]
+fn a_changed_path_advises_source_move_which_keeps_the_source() {
+    let b = bench();
+    expect(&b, 0, SMALL, &["apply", "--init"]);
+    assert!(!expect(&b, 14, &SMALL.replace("'src'", "'share'"), &["diff"]).contains("source move"));
+    fs::rename(b.path("src"), b.path("moved")).unwrap();
+    let file = SMALL.replace("'src'", "'moved'");
+    let advice = format!("source move {} {}", b.arg("src"), b.arg("moved"));
+    assert!(expect(&b, 14, &file, &["diff"]).contains(&advice));
+    b.expect(0, &["source", "move", "src", "moved"]);
+    expect(&b, 0, &file, &["diff", "--remove"]);
 }
 
 #[test]
@@ -385,14 +419,15 @@ fn a_start_resets_nothing_that_protects_backups() {
     b.write("src/secret/diary", "dear");
     let file = format!(
         "{SMALL}[[source]]\npath = 'src/secret'\nwrite-only = true\n[[source]]\npath = 'private'\nwrite-only = true\n\
-         target = 'usb'\n[[target]]\nname = 'new'\nurl = 'new'\n\
+         target = 'usb'\nkeep-yearly = 10\n[[target]]\nname = 'new'\nurl = 'new'\n\
          [retention]\nkeep-last = 1\nkeep-monthly = 12\ngrace = '30d'\nkeep-moments = '30d'\n"
     );
     expect(&b, 0, &file, &["apply", "--init"]);
     let before = export(&b);
     let log = restart(&b, &format!("{SMALL}[[source]]\npath = 'private'\n[retention]\nkeep-last = 1\n"));
     assert_eq!(export(&b), before);
-    for named in ["src/secret", ": write-only", ": target", "[[target]] new", "keep-monthly", "grace", "keep-moments"] {
+    let keys = [": write-only", ": target", "keep-yearly", "keep-monthly", "grace", "keep-moments"];
+    for named in keys.into_iter().chain(["src/secret", "[[target]] new"]) {
         assert!(log.contains(&format!("{named} is no longer in the settings file")), "{named}: {log}");
     }
 }

@@ -90,6 +90,7 @@ impl Zone {
         let mut state = self.state().clone();
         for checkpoint in state.checkpoints.values_mut() {
             checkpoint.tasks.retain(|task| is_kept(task.source));
+            checkpoint.forgotten_sources.retain(|source| is_kept(*source));
         }
         self.with_private(state, self.private.clone())
     }

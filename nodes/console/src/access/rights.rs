@@ -42,6 +42,8 @@ const TABLE: &[(&str, RouteNeed, Option<ConsoleAct>)] = &[
     ("GET /files/preview", MEMBER, Some(ConsoleAct::Preview)),
     ("GET /files/picture", MEMBER, Some(ConsoleAct::Preview)),
     ("GET /files/thumbnail", MEMBER, Some(ConsoleAct::Preview)),
+    ("GET /sources/{id}/history", MEMBER, None),
+    ("POST /sources/{id}/history", OWNER, Some(ConsoleAct::ChangeBackup)),
     ("GET /sources/{id}/moments", MEMBER, None),
     ("GET /sources/{id}/alarm", MEMBER, None),
     ("GET /sources/{id}/alarm/archive", MEMBER, Some(ConsoleAct::Download)),

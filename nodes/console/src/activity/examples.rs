@@ -2,6 +2,7 @@
 
 use zoneward_base::message::Text;
 use zoneward_http::api::queries::activity::{ActivityView, BackupDetails, KeepingView, PastView, RunningView};
+use zoneward_http::api::queries::history::LossView;
 use zoneward_http::api::queries::restores::RestoreView;
 use zoneward_http::api::queries::run_log::RunLogEvent;
 use zoneward_http::api::routes::schedules::ScheduleView;
@@ -176,6 +177,7 @@ fn one(outcome: Option<Outcome>) -> BackupDetails {
             is_forgotten: is_partial,
             tags: vec!["move".into()],
             grace_s: 604_800,
+            loses: vec![LossView { id: "1".into(), name: "/srv/photos".into(), versions: vec![41], left: 23 }],
             ..Default::default()
         }),
     }

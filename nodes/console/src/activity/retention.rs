@@ -62,6 +62,10 @@ pub fn section(v: &PageRequest, id: &str, k: &KeepingView) -> Html {
                     }
                 }
             }
+            div #losses .stack data-live { @if !k.is_newest && !k.loses.is_empty() {
+                p { (say!(v, "Deleting this checkpoint deletes a version of these sources:")) }
+                (crate::history::losses(v, &k.loses))
+            } }
             div.card {
                 div #labels .stack data-live { @for tag in &k.tags { div.row {
                     strong { (name(tag)) }

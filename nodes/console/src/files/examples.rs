@@ -1,7 +1,7 @@
 use zoneward_http::api::download::{PART_SIZE, PartView, PartsView};
 use zoneward_http::api::queries::files::content_preview::{ContentPreview, PreviewedContent};
 use zoneward_http::api::queries::files::versions::{SavedView, VersionView, VersionsView};
-use zoneward_http::api::queries::files::{CheckpointLabel, FileJobPending, FileView, FilesView};
+use zoneward_http::api::queries::files::{BrowsedSource, CheckpointLabel, FileJobPending, FileView, FilesView};
 use zoneward_ops::i18n::Lang;
 
 use super::{FilesQuery, archive, content_preview, page, versions};
@@ -134,6 +134,19 @@ pub fn examples() -> Vec<Example> {
             let view =
                 FilesView { on: Some(moment(39)), earlier: Some(moment(38)), later: Some(moment(40)), ..newest(items) };
             page(v, &FilesQuery { at: AT.into(), on: Some(39), deleted: true, ..FilesQuery::default() }, &view)
+        }),
+        ("files-version-deleted", |v| {
+            let source = Some(BrowsedSource { id: "1".into(), earlier: Some(moment(31)), later: Some(moment(40)) });
+            let name = AT;
+            let deleted_versions = vec![t!(
+                "checkpoint {} no longer has {name}, because that version was deleted. To list the others: zoneward \
+                 source history {}",
+                35,
+                name
+            )];
+            let view = FilesView { on: Some(moment(35)), later: Some(moment(36)), ..newest(Vec::new()) };
+            let query = FilesQuery { at: AT.into(), on: Some(35), ..FilesQuery::default() };
+            page(v, &query, &FilesView { source, deleted_versions, ..view })
         }),
         ("files-member", |v| folder(v, &newest(documents()))),
         ("versions-member", |v| of_thesis(v, vec![version(40, 40, Some(3_412_880)), version(1, 39, Some(3_390_000))])),

@@ -167,7 +167,7 @@ pub fn page(v: &PageRequest, p: &PreviewView, problem: Option<&Problem>) -> Page
 
 fn warnings(v: &PageRequest, p: &PreviewView) -> Html {
     html! {
-        (crate::alarm::notices(v, &p.alarms))
+        (crate::alarm::notices(v, &p.alarms)) (crate::widgets::parts::warnings(v, &p.deleted_versions))
         @for (source, files) in &p.parts { (crate::widgets::work::only_part(v, source, *files)) }
         @if let Some(free) = p.free_bytes.filter(|free| *free < p.bytes && v.is_owner()) {
             @let text = say!(v, "The disk of @ has only {free} free. Choose a folder on another disk.",

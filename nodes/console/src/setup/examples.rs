@@ -6,8 +6,10 @@ use zoneward_http::api::actions::drafts::DraftView;
 use zoneward_http::api::actions::notifications::ChannelView;
 use zoneward_http::api::actions::target_checks::{TargetCheck, TargetCheckLine, TargetCheckOutcome};
 use zoneward_http::api::queries::databases::DatabasesView;
+use zoneward_http::api::queries::erasures::{ErasureTargetView, ErasureView};
 use zoneward_http::api::queries::estimate::{Counting, Estimate};
 use zoneward_http::api::queries::folders::{Folders, Suggestion, Usual};
+use zoneward_http::api::queries::history::LossView;
 use zoneward_http::api::queries::retention::{ExpiringCheckpoint, FreedSpace, RetentionOverview, RulesChoice};
 use zoneward_http::api::queries::setup::{Allowed, Setup};
 use zoneward_http::api::routes::schedules::ScheduleView;
@@ -306,8 +308,13 @@ fn tried_rules(v: &PageRequest) -> RetentionOverview {
         started_ms: v.now_ms - days * 86_400_000,
         devices: vec!["nas".into()],
     };
-    let tried = RulesChoice { rules: Some(zoneward_ops::retention::standard()), auto_prune: true };
+    let tried = RulesChoice { rules: Some(zoneward_ops::retention::standard()), inherits: false, auto_prune: true };
+    let loss = |name: &str, left| LossView { id: "1".into(), name: name.into(), versions: vec![12, 13, 15], left };
     RetentionOverview {
+        command: zoneward_ops::retention::previous_policy::rules_command(tried.rules.as_ref()),
+        selection: zoneward_ops::retention::Selection { checkpoints: vec![Default::default()], versions: Vec::new() },
+        loses: vec![loss("/srv/photos", 24), loss("postgres://main", 9)],
+        exempt: vec![("2".into(), "/srv/accounts".into())],
         tried,
         freed: Some(FreedSpace { bytes: 37 << 30, may_be_more: false }),
         grace_s: 604_800,
@@ -316,6 +323,42 @@ fn tried_rules(v: &PageRequest) -> RetentionOverview {
         going: [12, 13, 15].map(going).into(),
         ..Default::default()
     }
+}
+
+fn tried_for_source(v: &PageRequest) -> RetentionOverview {
+    let mut view = tried_rules(v);
+    view.loses.truncate(1);
+    RetentionOverview {
+        source: Some(("1".into(), "/srv/photos".into())),
+        set: RulesChoice { rules: None, inherits: true, auto_prune: true },
+        command: zoneward_base::message::Text::plain("zoneward retention set --source /srv/photos --keep-daily 7"),
+        going: Vec::new(),
+        ..view
+    }
+}
+
+fn erasing() -> Setup {
+    use zoneward_model::retention::erasure::TargetFinding;
+    use zoneward_ops::retention::erase::TargetStage;
+
+    let target = |name: &str, stage: TargetStage| ErasureTargetView {
+        name: name.into(),
+        state: stage.name(),
+        summary: stage.text(false),
+        ..Default::default()
+    };
+    let at_ms = crate::tests::NOW_MS;
+    let names = "/home/ann/project/.env";
+    let erasure = ErasureView {
+        summary: t!("erased from all backups, but not yet from all targets: {names}"),
+        targets: vec![
+            target("cloud", TargetStage::Found(TargetFinding::Retained { until_ms: at_ms + 20 * 86_400_000 })),
+            target("nas", TargetStage::Found(TargetFinding::Erased { at_ms })),
+            target("usb", TargetStage::Holds),
+        ],
+        ..Default::default()
+    };
+    Setup { erasures: vec![erasure], ..good() }
 }
 
 fn channels(v: &PageRequest) -> Vec<ChannelView> {
@@ -386,6 +429,8 @@ pub fn examples() -> Vec<Example> {
         one("setup-store-bad", |v| page(v, &with_store())),
         one("schedule-good", |v| schedule::page(v, &good(), "daily", false, &FormRetry::default())),
         one("rules-good", |v| retention::page(v, &tried_rules(v), &FormRetry::default())),
+        one("rules-source", |v| retention::page(v, &tried_for_source(v), &FormRetry::default())),
+        one("setup-erasing", |v| page(v, &erasing())),
         one("speed-good", |v| {
             let window = zoneward_ops::text::window::parse_window("08:00-22:00").unwrap();
             let limit = zoneward_model::records::policy::WorkLimit {

@@ -233,6 +233,11 @@ fn facts(v: &PageRequest, setup: &Setup, s: &SourceView) -> Html {
                 @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Manual only")) }
                 (say!(v, ". ")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set a schedule")) }
             }
+            dt { (say!(v, "Older backups")) }
+            dd {
+                a href=(v.to(addresses::history(&s.id))) { (say!(v, "Version history")) } " · "
+                a href=(v.to(addresses::source_rules(&s.id))) { (say!(v, "Retention policy")) }
+            }
             @if !s.targets.is_empty() {
                 dt { (say!(v, "Stored only on")) }
                 dd { (name(setup.targets.iter().filter(|t| s.targets.contains(&t.id)).map(|t| &*t.name).collect::<Vec<_>>().join(", "))) }

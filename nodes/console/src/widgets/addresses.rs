@@ -9,6 +9,16 @@ pub fn moments(source: &str) -> String {
     format!("sources/{source}/moments")
 }
 
+/// The versions of a source.
+pub fn history(source: &str) -> String {
+    format!("sources/{source}/history")
+}
+
+/// The retention policy of one source.
+pub fn source_rules(source: &str) -> String {
+    format!("rules?source={source}")
+}
+
 /// The address of a page below `files/` that takes a path and a time.
 pub fn of_version(page: &str, path: &str, on: impl ToString) -> String {
     format!("files/{page}?of={}&on={}", encoded(path), encoded(on.to_string()))

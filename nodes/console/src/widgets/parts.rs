@@ -217,6 +217,11 @@ pub fn callout(tone: StatusColor, content: Html) -> Html {
     html! { div.callout.(tone.class()) { (icon(tone.icon())) div { (content) } } }
 }
 
+/// Each of the program's warnings in a callout.
+pub fn warnings(v: &PageRequest, all: &[Text]) -> Html {
+    html! { @for warning in all { (callout(StatusColor::Warn, html! { p { (english_sentence(v, warning)) } })) } }
+}
+
 /// One figure, inside `dl.figures`.
 pub fn figure(label: impl ToHtml, value: impl ToHtml, note: impl ToHtml) -> Html {
     html! { div { dt { (label) } dd.big { (value) } dd.hush { (note) } } }

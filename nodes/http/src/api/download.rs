@@ -26,6 +26,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_sources::kinds::shared::image::inside::image_cache::with_image;
 use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, InnerPath};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 pub use self::archive::parts::{PART_SIZE, PartView, PartsView, parts};
@@ -33,7 +34,7 @@ pub use self::archive::{ArchiveRequest, archive, good_versions};
 use super::file_jobs::unread;
 use super::queries::alarms::{self, AlarmView};
 use super::queries::files::{chosen, stored_name};
-use super::share::SourceShare;
+use super::share::{SourceShare, deleted_around};
 use super::{Api, HttpResult, Problem, pictures};
 use crate::api::protocol::names::segment;
 
@@ -61,6 +62,11 @@ pub type DownloadAccess<'a> = (&'a Data<Api>, &'a SourceShare);
 
 pub(super) fn missing() -> Problem {
     Problem::not_found(&t!("the checkpoint does not contain this path"))
+}
+
+/// Like [`missing`], with the reason if the version of the name's source was deleted.
+fn missing_in(zone: &Zone, checkpoint: CheckpointId, name: &[u8]) -> Problem {
+    deleted_around(zone, checkpoint, name).first().map_or_else(missing, Problem::not_found)
 }
 
 /// Runs `read` on its own thread, and waits for its first chunk.
@@ -207,7 +213,8 @@ fn read(api: &Api, view: ZoneAtTime, name: &[u8], to: &mpsc::Sender<DownloadPiec
         };
         return with_image(&zone, checkpoint, path, send).map_err(failed)?.ok_or_else(missing)?;
     }
-    let file = History::watched(&zone, Arc::default()).entry(checkpoint, name).map_err(failed)?.ok_or_else(missing)?;
+    let file = History::watched(&zone, Arc::default()).entry(checkpoint, name).map_err(failed)?;
+    let file = file.ok_or_else(|| missing_in(&zone, checkpoint, name))?;
     if file.meta.kind != EntryKind::File {
         return Err(no_file());
     }

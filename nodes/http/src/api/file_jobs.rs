@@ -152,16 +152,22 @@ fn edition(state: &State) -> u64 {
     let mut hash = DefaultHasher::new();
     for c in state.checkpoints.values().filter(|c| c.is_complete()) {
         (c.id, &c.tags, c.forgotten.map(|f| (f.at_ms, f.now))).hash(&mut hash);
+        for task in &c.tasks {
+            task.forgotten.map(|f| (f.at_ms, f.now)).hash(&mut hash);
+        }
     }
     for s in state.sources_ever() {
-        (s.id, &s.nodes, s.write_only, &s.excludes).hash(&mut hash);
+        (s.id, &s.path, &s.nodes, s.write_only, &s.excludes).hash(&mut hash);
     }
     for n in state.nodes.values() {
         n.name.hash(&mut hash);
     }
     let keyless = state.copies.values().filter(|c| c.is_keyless()).count();
     (state.layers.len(), state.policy.grace_s, keyless).hash(&mut hash);
-    format!("{:?}", state.policy.retention).hash(&mut hash);
+    for erasure in state.erasures() {
+        erasure.verified_ms.hash(&mut hash);
+    }
+    format!("{:?}", (&state.policy.retention, &state.policy.source_retention)).hash(&mut hash);
     hash.finish()
 }
 

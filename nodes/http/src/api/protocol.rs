@@ -6,7 +6,7 @@ pub(crate) mod envelope;
 pub(crate) mod middleware;
 pub mod names;
 pub(crate) mod openapi;
-pub(crate) mod pagination;
+pub mod pagination;
 pub(crate) mod problem;
 pub(crate) mod rate_limit;
 pub(crate) mod reply;

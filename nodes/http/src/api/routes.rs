@@ -7,6 +7,7 @@ pub(crate) mod browsers;
 pub(crate) mod event_stream;
 pub(crate) mod files;
 pub(crate) mod health_issues;
+pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod liveness;
 pub(crate) mod nodes;

@@ -9,9 +9,13 @@ use std::sync::Arc;
 
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::{RestoreJob, RestoreOrder};
+use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
+use zoneward_model::sources::path_clashes::meet;
+use zoneward_ops::moments::RestoreTime;
+use zoneward_ops::retention::history::deleted_versions;
 use zoneward_restore::history::followed;
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::paths::is_within;
@@ -32,7 +36,7 @@ impl SourceShare {
         given.contains(&source.id) || given.iter().filter_map(|id| state.source_ever(*id)).any(is_under)
     }
 
-    fn sources<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Source> {
+    pub fn sources<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Source> {
         state.sources_ever().filter(|source| self.covers(state, source))
     }
 
@@ -62,10 +66,38 @@ impl SourceShare {
         followed(state, me, name).into_iter().filter(|source| self.covers(state, source)).collect()
     }
 
+    /// Warns of its sources in and around these names whose versions a checkpoint has lost. No name means all. A time
+    /// chooses among the versions that exist, and so needs no warning.
+    pub fn deleted_versions(
+        &self,
+        state: &State,
+        me: NodeId,
+        (checkpoint, when): (CheckpointId, RestoreTime),
+        names: &[Vec<u8>],
+    ) -> Vec<Text> {
+        if when.at_ms().is_some() {
+            return Vec::new();
+        }
+        let is_meant = |source: &&Source| {
+            names.is_empty() || names.iter().any(|name| name == b"/" || meet(name, &state.name_on(me, source)))
+        };
+        deleted_versions(state, checkpoint, self.sources(state).filter(is_meant))
+    }
+
     /// A restore without its details on other sources. It takes those around its paths too, and names their late files.
     pub fn narrowed(&self, state: &State, mut job: RestoreJob) -> RestoreJob {
         let is_own = |id: SourceId| state.source_ever(id).is_some_and(|source| self.covers(state, source));
         job.taken.retain(|taken| *self == Self::All || is_own(taken.source));
         job
     }
+}
+
+/// Like [`SourceShare::deleted_versions`], for one name in a zone that is limited to a share already.
+pub fn deleted_around(zone: &Zone, checkpoint: CheckpointId, name: &[u8]) -> Vec<Text> {
+    SourceShare::All.deleted_versions(
+        zone.state(),
+        zone.node(),
+        (checkpoint, RestoreTime::Checkpoint),
+        &[name.to_vec()],
+    )
 }

@@ -17,6 +17,7 @@ use zoneward_sectors::ids::{NodeId, SectorId};
 pub use self::node::{NodeView, is_up};
 pub use self::source::{RefusalView, SourceView, StoredBackups};
 pub use self::target::{AwayView, MoneyView, PriceView, TargetAuditsView, TargetView};
+use super::queries::history::LossView;
 use super::waits::{self, WaitView};
 use super::{Api, Problem};
 
@@ -125,6 +126,9 @@ pub struct TaskView {
     /// Above zero if this is a part of a long backup: the new files that it lacks, and their bytes.
     pub rest_files: u64,
     pub rest_bytes: u64,
+    /// When this version alone was forgotten; until its grace period is over it can be undeleted.
+    #[schema(format = DateTime)]
+    pub forgotten: Option<String>,
     /// What was found wrong, in words; with a single checkpoint only.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
@@ -164,7 +168,12 @@ pub struct CheckpointView {
     /// When it was forgotten; until its grace period is over it can be undeleted.
     #[schema(format = DateTime)]
     pub forgotten: Option<String>,
+    /// Only in the answer to a change, if it is forgotten then: the sources that lose a version with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loses: Option<Vec<LossView>>,
     pub sources: Vec<TaskView>,
+    /// Ids of the sources that it no longer has, because their versions were deleted.
+    pub deleted_sources: Vec<String>,
     pub refused: Vec<RefusedView>,
     /// Requested sources that follow automatically: their node comes next (1631), or was offline (1630).
     pub waiting: Vec<RefusedView>,
@@ -195,6 +204,7 @@ impl CheckpointView {
             encrypted_files: state.has_encrypted_files(c, t),
             rest_files: t.stats.rest.as_ref().map_or(0, |rest| rest.files),
             rest_bytes: t.stats.rest.as_ref().map_or(0, |rest| rest.bytes),
+            forgotten: t.forgotten.map(|f| utc_time(f.at_ms)),
             warnings: warnings.then(|| t.warnings.iter().map(|w| api.outside(w)).collect()),
         };
         let refused = |waits: bool| {
@@ -215,6 +225,8 @@ impl CheckpointView {
             node: c.node.to_string(),
             allow_empty: c.allow_empty,
             sources: c.tasks.iter().map(task).collect(),
+            loses: None,
+            deleted_sources: c.forgotten_sources.iter().map(ToString::to_string).collect(),
             refused: refused(false),
             waiting: refused(true),
             with: None,

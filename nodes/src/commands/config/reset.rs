@@ -71,6 +71,8 @@ fn keys_to_reset(
     for setting in record.settings.iter().filter(|setting| is_deleted(setting)) {
         let must_stay = match (entry.table.name, setting.key) {
             ("source", "write-only" | "target") => true,
+            // Without its rules, a source has the zone's policy, which may keep less.
+            ("source", key) if is_rule(key) => true,
             ("retention", "grace" | "keep-moments") => is_longer_than_initial(setting),
             ("retention", key) if is_rule(key) => leaves_a_rule,
             _ => false,

@@ -42,14 +42,14 @@ const COMMANDS: [(&str, &str, &str); 17] = [
     ("schedule conditions", "conditions", ""),
     ("schedule audits", "audits", "reset"),
     ("schedule limit", "limit", "clear"),
-    ("retention set", "retention", "owner"),
+    ("retention set", "retention", "owner source inherit keep-all"),
     ("mirror add", "mirror", ""),
     ("mirror set", "mirror", ""),
 ];
 
 /// The other commands of those groups. `notify add` is its table, with all its kinds.
 const ACTIONS: &str = "ls show remove clear pause resume qr balance prove test evacuate serve token unmap check replace \
-    key import allow disallow forget-keys update switch takeover rejoin";
+    key import allow disallow forget-keys update switch takeover rejoin history move";
 
 #[test]
 fn every_option_that_sets_something_is_a_key() {
@@ -159,7 +159,8 @@ fn every_stored_field_is_a_key_or_known_as_none() {
     has_fields::<policy::Policy>(
         "retention",
         "auto_prune=prune keep_moments_s=keep-moments grace_s=grace",
-        "schedules conditions pause limits audits names retention former maintenance store",
+        "schedules conditions pause limits audits names retention source_retention keeps_whole_checkpoints former \
+         maintenance store erasures",
     );
     has_fields::<retention_policy::RetentionPolicy>(
         "retention",

@@ -20,7 +20,7 @@ const PASSWORD: &str = "cobalt+meadow+ferry";
 const OF_ANYBODY: [&str; 3] = ["GET /assets/{name}", "GET /login", "POST /login"];
 const OF_SIGNED_IN: [&str; 6] =
     ["GET /account", "POST /account", "POST /account/out", "GET /language", "GET /live", "POST /live"];
-const OF_MEMBERS: [&str; 16] = [
+const OF_MEMBERS: [&str; 17] = [
     "GET /files",
     "GET /files/archive",
     "GET /files/content",
@@ -33,6 +33,7 @@ const OF_MEMBERS: [&str; 16] = [
     "GET /restores/{id}",
     "GET /sources/{id}/alarm",
     "GET /sources/{id}/alarm/archive",
+    "GET /sources/{id}/history",
     "GET /sources/{id}/moments",
     "POST /restores/back",
     "POST /restores/{id}/retry",

@@ -1,4 +1,4 @@
-//! Adds, changes, allows and removes sources.
+//! Adds, changes, moves, allows and removes sources.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -17,8 +17,8 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::paths::source_paths::targets_met;
 use zoneward_ops::sources::consent::{self, AllowRequest};
 use zoneward_ops::sources::{
-    self, AddSource, ChangeSource, ChangedSource, IfKnown, PatternChange, ReadChange, SharedPath, SourceNote,
-    SourceReaders, SourceSettings,
+    self, AddSource, ChangeSource, ChangedSource, IfKnown, MoveFolder, PatternChange, ReadChange, SharedPath,
+    SourceNote, SourceReaders, SourceSettings,
 };
 use zoneward_ops::{Caller, OpContext, OpOutcome};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
@@ -208,6 +208,43 @@ pub async fn change(
     Ok(state)
 }
 
+/// The new location of a folder that was moved or renamed.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SourceMove {
+    /// Absolute, without `.` and `..`, on the source's node.
+    pub path: String,
+}
+
+/// Gives a source, and the sources inside it, a new path.
+pub async fn relocate(
+    api: &web::Data<Api>,
+    by: Caller,
+    id: &str,
+    basis: ChangeBasis<'_>,
+    body: SourceMove,
+) -> Result<Arc<State>, Problem> {
+    let state = api.now();
+    let source = known_source(&state, id)?;
+    basis.check(edit_conflicts::of_source(source))?;
+    let to = path_of(&meant_path(&state, body.path).await?, "/path")?.into_os_string().into_encoded_bytes();
+    let me = api.node.id();
+    let node = if source.is_on(me) { me } else { source.nodes.first().copied().unwrap_or(me) };
+    let request = MoveFolder { node, from: source.path.clone(), to };
+    let warnings = operate(api, by, move |cx| {
+        let moved = sources::move_folder(cx, &request)?.value;
+        let state = cx.state();
+        let sources = moved.iter().filter_map(|id| state.sources.get(id));
+        sources.map(|source| Ok((source.id, consent_warning(cx, source)?))).collect::<Result<Vec<_>, Failure>>()
+    })
+    .await?;
+    let state = api.now();
+    for (id, warning) in warnings {
+        api.noticed.put(&state, id, Vec::from_iter(warning));
+    }
+    Ok(state)
+}
+
 /// Stops backing a source up; what is stored stays.
 pub async fn remove(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBasis<'_>) -> Result<Arc<State>, Problem> {
     let state = api.now();
@@ -245,11 +282,13 @@ fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Tex
         SourceNote::SameShare(_) | SourceNote::SamePath(_) | SourceNote::NeedsDaemon { .. } => None,
     }));
     warnings.extend(change.pattern_notes.texts(false));
-    let allowed = cx.consent(&cx.state()).map(|consent| is_permitted(consent, &change.source)).transpose()?;
-    if allowed.flatten() == Some(false) {
-        warnings.push(Text::from(NOT_ALLOWED));
-    }
+    warnings.extend(consent_warning(cx, &change.source)?);
     Ok(warnings)
+}
+
+fn consent_warning(cx: &OpContext, source: &Source) -> Result<Option<Text>, Failure> {
+    let allowed = cx.consent(&cx.state()).map(|consent| is_permitted(consent, source)).transpose()?;
+    Ok(if allowed.flatten() == Some(false) { Some(Text::from(NOT_ALLOWED)) } else { None })
 }
 
 /// The names of the targets whose files a source at this path of this node would hold.

@@ -32,7 +32,7 @@ use self::notes::{ArchiveNote, ArchiveNotes};
 use self::parts::{ArchiveSplitter, is_file, part_size};
 use self::spool::ArchiveSpool;
 use self::writer::{NAME_LEN_MAX, ZipHeader, ZipWriter};
-use super::{AHEAD_LEN, DownloadAccess, DownloadAlarms, DownloadPiece, begin, missing, open, saved_as};
+use super::{AHEAD_LEN, DownloadAccess, DownloadAlarms, DownloadPiece, begin, missing_in, open, saved_as};
 use crate::api::file_jobs::unread;
 use crate::api::queries::alarms::ransomware::{examine, shared_source};
 use crate::api::queries::files::{chosen, stored_name};
@@ -214,7 +214,7 @@ fn write(
     }
     if !is_begun {
         let no_part = Problem::not_found(&t!("the archive has no part with this number"));
-        return Err(Stop::Refused(if wanted.number == 1 { missing() } else { no_part }));
+        return Err(Stop::Refused(if wanted.number == 1 { missing_in(zone, *checkpoint, folder) } else { no_part }));
     }
     archive.write_batch()?;
     if wanted.number == 1 {

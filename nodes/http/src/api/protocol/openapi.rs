@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_model::records::TokenScope;
 
 use crate::api::routes::{
-    activity, alarms, backups, browsers, event_stream, files, health_issues, jobs, liveness, nodes, pause, records,
-    recovery, restores, retention, safety_rating, schedules, sources, stats, store, targets,
+    activity, alarms, backups, browsers, event_stream, files, health_issues, history, jobs, liveness, nodes, pause,
+    records, recovery, restores, retention, safety_rating, schedules, sources, stats, store, targets,
 };
 use crate::api::{PROBLEM, Problem, ProblemBody, metrics, steps};
 
@@ -67,6 +67,7 @@ endpoints!(
     sources::add_source,
     sources::change_source,
     sources::remove_source,
+    sources::move_source,
     sources::source_allowed,
     sources::source_covered,
     sources::allow_source,
@@ -91,11 +92,19 @@ endpoints!(
     targets::try_target,
     targets::target_test,
     nodes::change_node,
+    retention::preview_forget,
     retention::forget,
     retention::undelete,
     retention::set_tags,
     retention::retention,
     retention::set_retention,
+    retention::source_retention,
+    retention::set_source_retention,
+    history::source_history,
+    history::version_changes,
+    history::forget_source_version,
+    history::undelete_source_version,
+    history::erasures,
     files::folder,
     files::search,
     files::versions,

@@ -19,6 +19,7 @@ use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_zone::util::clock::now_ms;
 
 use crate::api::actions::jobs::{self, JobView};
+use crate::api::queries::history::LossView;
 use crate::api::queries::restores::RestoreView;
 use crate::api::queries::run_log::{self, RunLogEvent};
 use crate::api::routes::schedules::{self, ScheduleView};
@@ -357,6 +358,8 @@ pub struct KeepingView {
     /// Without the one that pins it.
     pub tags: Vec<String>,
     pub grace_s: u32,
+    /// The sources that have a version only in it.
+    pub loses: Vec<LossView>,
 }
 
 pub async fn backup(api: &Data<Api>, id: &str) -> Result<BackupDetails, Problem> {
@@ -393,6 +396,7 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<BackupDetails, Problem>
             is_newest: state.newest().is_some_and(|newest| newest.id == c.id),
             tags: c.tags.iter().filter(|tag| *tag != UNDELETED).cloned().collect(),
             grace_s: state.policy.grace_s,
+            loses: LossView::of_checkpoint(&state, c.id),
         }),
         checkpoint,
     })

@@ -27,7 +27,7 @@ use zoneward_ops::text::units::{kind_name, show_path, utc_time};
 use zoneward_restore::history::{CheckpointRef, FolderPage, History, HistoryItem, LastSighting};
 use zoneward_restore::moment::ZoneAtTime;
 use zoneward_restore::{HeldSource, sources_of};
-use zoneward_sectors::ids::{CheckpointId, SectorId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
 use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
 use zoneward_sources::kinds::shared::image::inside::InnerPath;
 use zoneward_zone::Zone;
@@ -39,7 +39,7 @@ pub use crate::api::file_jobs::FileJobPending;
 use crate::api::file_jobs::{FileJobLane, run_job, run_job_at};
 use crate::api::protocol::names::unescaped;
 use crate::api::queries::alarms::{self, AlarmView};
-use crate::api::share::SourceShare;
+use crate::api::share::{SourceShare, deleted_around};
 use crate::api::{Api, Problem};
 
 /// Folders that are joined into one entry.
@@ -145,6 +145,9 @@ pub struct FilesView {
     pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
+    /// Warnings of the sources here whose versions were deleted from this checkpoint.
+    #[schema(value_type = Vec<String>)]
+    pub deleted_versions: Vec<Text>,
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]
     pub continuous: Vec<(String, String)>,
@@ -157,6 +160,8 @@ pub struct FilesView {
     /// Its neighbours, of those that are not forgotten.
     pub earlier: Option<CheckpointLabel>,
     pub later: Option<CheckpointLabel>,
+    /// The source that the folder is in. `null` above the sources, and in a search.
+    pub source: Option<BrowsedSource>,
     /// No checkpoint is as old as was asked for, so `on` is the first one.
     pub too_early: bool,
     /// A backup is running.
@@ -175,6 +180,30 @@ pub struct FilesView {
     pub next: Option<String>,
     /// A search has more hits than these.
     pub more: bool,
+}
+
+/// A source, and its versions before and after the checkpoint that is shown, of those that are not forgotten.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct BrowsedSource {
+    pub id: String,
+    pub earlier: Option<CheckpointLabel>,
+    pub later: Option<CheckpointLabel>,
+}
+
+impl BrowsedSource {
+    /// The innermost source around a name. One that the checkpoint has, or once had, comes before all others.
+    fn around(state: &State, me: NodeId, share: &SourceShare, on: CheckpointId, name: &[u8]) -> Option<Self> {
+        let on = state.checkpoints.get(&on)?;
+        let was_held = |id: SourceId| on.task(id).is_some() || on.forgotten_sources.contains(&id);
+        let around = share.sources(state).filter(|source| is_within(name, &state.name_on(me, source)));
+        let source = around.max_by_key(|source| (was_held(source.id), source.path.len()))?;
+        let mut kept = state.versions(source.id);
+        kept.retain(|version| version.forgotten().is_none());
+        let earlier = kept.iter().rfind(|version| version.holders.iter().all(|holder| holder.seq < on.seq));
+        let later = kept.iter().find(|version| version.holders.iter().all(|holder| holder.seq > on.seq));
+        let [earlier, later] = [earlier, later].map(|found| found.map(|it| CheckpointRef::of(it.checkpoint).into()));
+        Some(Self { id: source.id.to_string(), earlier, later })
+    }
 }
 
 /// The time and the options for browsing files.
@@ -285,7 +314,8 @@ fn all_held(
             )));
         }
         if name != b"/" && history.lacks(on, name)? {
-            return Ok(Err(Problem::value("/paths", t!("checkpoint {seq} does not contain {}", show_path(name)))));
+            let lacks = || t!("checkpoint {seq} does not contain {}", show_path(name));
+            return Ok(Err(Problem::value("/paths", deleted_around(zone, on, name).pop().unwrap_or_else(lacks))));
         }
     }
     Ok(Ok(()))
@@ -405,7 +435,13 @@ pub async fn folder(
     let continuous = near.iter().filter(|s| s.continuous).map(|s| (s.id.to_string(), show_path(&state.name_on(me, s))));
     let database =
         state.sources.values().find(|s| s.is_database() && !s.write_only && is_within(&at, &state.name_on(me, s)));
-    let view = FilesView { continuous: continuous.collect(), database: database.map(|s| s.id.to_string()), ..view };
+    let view = FilesView {
+        continuous: continuous.collect(),
+        database: database.map(|s| s.id.to_string()),
+        source: BrowsedSource::around(&state, me, &manner.share, on.checkpoint, &at),
+        deleted_versions: manner.share.deleted_versions(&state, me, (on.checkpoint, when), &names),
+        ..view
+    };
     let is_image = InnerPath::parse(&at).is_some();
     // An opened image is shared by all callers.
     if is_image && !manner.share.holds(&state, me, &at) {

@@ -55,6 +55,9 @@ pub struct RestoreView {
     pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
+    /// Warnings of the sources here whose versions were deleted from this checkpoint.
+    #[schema(value_type = Vec<String>)]
+    pub deleted_versions: Vec<Text>,
     pub paths: Vec<String>,
     pub to: String,
     /// The files are restored in place, and `to` is the folder around them.
@@ -130,7 +133,8 @@ impl RestoreView {
 
     /// `names` are the job's paths as this node shows them.
     fn for_share(api: &Api, share: &SourceShare, j: &RestoreJob, names: &[Vec<u8>]) -> Self {
-        let taken = TakenView::all(&api.node.cluster.view(), api.node.id(), &j.taken);
+        let zone = api.node.cluster.view();
+        let taken = TakenView::all(&zone, api.node.id(), &j.taken);
         // A restore of the newest state that used no recovery point has its checkpoint.
         let when = if j.ended_ms.is_some() { RestoreTime::Checkpoint } else { j.ask.when };
         let f = &j.figures;
@@ -146,21 +150,16 @@ impl RestoreView {
         Self {
             id: j.id.to_string(),
             checkpoint: j.ask.checkpoint.to_string(),
-            checkpoint_started: api
-                .node
-                .cluster
-                .view()
-                .checkpoints
-                .get(&j.ask.checkpoint)
-                .map(|c| utc_time(c.started_ms)),
+            checkpoint_started: zone.checkpoints.get(&j.ask.checkpoint).map(|c| utc_time(c.started_ms)),
             at: j.ask.when.at_ms().map(utc_time),
             alarms: alarms::around((api, share), (j.ask.checkpoint, when), &taken, names),
+            deleted_versions: share.deleted_versions(&zone, api.node.id(), (j.ask.checkpoint, j.ask.when), names),
             taken,
             doubts: j.doubts.iter().map(|why| api.outside(why)).collect(),
             paths: j.ask.paths.iter().map(|p| show_path(p)).collect(),
             to: show_path(j.ask.to.as_os_str().as_bytes()),
             in_place: j.ask.in_place,
-            device: device_name(&api.node.cluster.view(), api.node.id()),
+            device: device_name(&zone, api.node.id()),
             elsewhere: None,
             state,
             stopping: j.is_stopping(),

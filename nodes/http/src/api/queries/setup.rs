@@ -22,6 +22,7 @@ use zoneward_zone::util::log::chain;
 
 use crate::api::actions::jobs::{self, JobView};
 use crate::api::changes::{aside, operate};
+use crate::api::queries::erasures::ErasureView;
 use crate::api::routes::health_issues;
 use crate::api::routes::records::id;
 use crate::api::routes::schedules::{self, ScheduleView};
@@ -37,6 +38,8 @@ pub struct Setup {
     pub schedules: Vec<ScheduleView>,
     pub limits: Vec<WorkLimit>,
     pub rules: Option<RetentionPolicy>,
+    /// Those that are not finished.
+    pub erasures: Vec<ErasureView>,
     /// Some source is a database or a machine.
     pub can_drill: bool,
     /// Those of this node, the newest first.
@@ -88,14 +91,17 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     let home = api.home.clone();
     let known = state.clone();
     let has_no_recipient = aside(move || nobody_told(&home, &known).is_some()).await?;
+    let targets = targets(api, &state, &reports);
+    let open = state.erasures().iter().filter(|erasure| !erasure.is_finished(&state));
     Ok(Setup {
+        erasures: open.map(|erasure| ErasureView::of(&state, erasure, &targets)).collect(),
         has_no_recipient,
         store: crate::api::routes::store::view(api, &state, &reports),
         jobs: jobs::all(api),
         balances: balances.await?,
         others_put_back: may.unwrap_or(false),
         sources: sources(api, &state),
-        targets: targets(api, &state, &reports),
+        targets,
         nodes,
         schedules: schedules::all(&state, &reports),
         limits: state.policy.limits.clone(),

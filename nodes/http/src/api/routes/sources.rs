@@ -10,7 +10,7 @@ use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_ops::sources::applications::Application;
 use zoneward_sectors::ids::SourceId;
 
-use crate::api::actions::sources::{NewSource, SourcePatch};
+use crate::api::actions::sources::{NewSource, SourceMove, SourcePatch};
 use crate::api::actions::{self, ChangeBasis};
 use crate::api::changes::{EarlierRequest, IdempotentId};
 use crate::api::protocol::caller::{need_setup, of_token};
@@ -63,6 +63,23 @@ pub async fn change_source(
 ) -> HttpResult {
     let by = of_token(&api, &req);
     let state = actions::sources::change(&api, by, &path, ChangeBasis::IfMatch(&req), body.into_inner()).await?;
+    show(&api, &req, &state, id(&path)?, StatusCode::OK)
+}
+
+/// Tells the zone that a source's folder was moved. The source keeps its versions and settings, and the sources inside
+/// it move too. Its node must allow the new path, like that of a new source.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = SourceMove,
+    params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
+    responses((status = 200, body = SourceView)))]
+#[post("/api/v1/sources/{id}/move")]
+pub async fn move_source(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    body: web::Json<SourceMove>,
+) -> HttpResult {
+    let by = of_token(&api, &req);
+    let state = actions::sources::relocate(&api, by, &path, ChangeBasis::IfMatch(&req), body.into_inner()).await?;
     show(&api, &req, &state, id(&path)?, StatusCode::OK)
 }
 

@@ -1,19 +1,20 @@
-//! `[retention]`: `retention set` and `retention clear`.
+//! `[retention]`: `retention set` and `retention clear`. The same rules in a `[[source]]` are `retention set --source`.
 //!
 //! An available passphrase signs nothing here. Without `--owner`, a former policy that keeps more still applies for 30
 //! days, so that a typo in the file costs no backup.
 
 use clap::Args;
 use zoneward_model::records::policy::Policy;
-use zoneward_model::retention::retention_policy::RetentionPolicy;
+use zoneward_model::retention::retention_policy::{RetentionPolicy, SourceRetention};
 use zoneward_model::sources::continuous::KEEP_S;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::retention::{self, SetRetention};
+use zoneward_ops::retention::{self, SetRetention, SetSourceRetention};
 use zoneward_ops::text::units::parse_time;
+use zoneward_sectors::ids::SourceId;
 
 use super::{ConfigTable, never_waits};
 use crate::cli::{KeepArgs, PruningArg};
-use crate::commands::config::file::ConfigEntry;
+use crate::commands::config::file::{ConfigEntry, at_key, mistake};
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::{ConfigRecord, time};
 
@@ -49,10 +50,8 @@ fn grace(seconds: u32) -> Option<String> {
     (seconds > 0).then(|| time(seconds))
 }
 
-fn record(session: &ConfigSession) -> ConfigRecord {
-    let state = session.state();
-    let rules = state.policy.retention.clone().unwrap_or_default();
-    ConfigRecord::new("", "")
+fn with_rules(record: ConfigRecord, rules: RetentionPolicy) -> ConfigRecord {
+    record
         .optional("keep-last", rules.last, 0)
         .optional("keep-hourly", rules.hourly, 0)
         .optional("keep-daily", rules.daily, 0)
@@ -61,12 +60,17 @@ fn record(session: &ConfigSession) -> ConfigRecord {
         .optional("keep-yearly", rules.yearly, 0)
         .optional("keep-within", (rules.within_s > 0).then(|| time(rules.within_s)), None)
         .optional("keep-tag", Vec::from_iter(rules.tags), Vec::new())
+}
+
+fn record(session: &ConfigSession) -> ConfigRecord {
+    let state = session.state();
+    with_rules(ConfigRecord::new("", ""), state.policy.retention.clone().unwrap_or_default())
         .optional("keep-moments", time(state.keep_moments_s()), time(KEEP_S))
         .optional("prune", if state.policy.auto_prune { "auto" } else { "off" }, "off")
         .optional("grace", grace(state.policy.grace_s), grace(Policy::default().grace_s))
 }
 
-/// The zone's retention policy with the entry's rules. `None` if no rule is left, so that every backup is kept.
+/// A retention policy with the entry's rules. `None` if no rule is left.
 fn rules(old: RetentionPolicy, entry: &ConfigEntry, keep: KeepArgs) -> Option<RetentionPolicy> {
     let within_s = if entry.resets.contains(&"keep-within") { 0 } else { old.within_s };
     let new = RetentionPolicy {
@@ -105,4 +109,48 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         after.predict("grace", grace(grace_s));
     }
     Ok(after)
+}
+
+#[derive(Args)]
+pub struct SourceRetentionKeys {
+    #[command(flatten)]
+    keep: KeepArgs,
+    /// Keep every version of the source, whatever the zone's policy is
+    #[arg(long)]
+    keep_all: bool,
+}
+
+fn own_rules(retention: &SourceRetention) -> RetentionPolicy {
+    match retention {
+        SourceRetention::Rules(rules) => rules.clone(),
+        SourceRetention::Inherit | SourceRetention::KeepAll => RetentionPolicy::default(),
+    }
+}
+
+pub fn with_source_keys(record: ConfigRecord, retention: &SourceRetention) -> ConfigRecord {
+    with_rules(record, own_rules(retention)).optional("keep-all", *retention == SourceRetention::KeepAll, false)
+}
+
+/// Applies the retention keys of a `[[source]]`. A source that is left without a rule uses the zone's policy.
+pub fn put_of_source(
+    session: &mut ConfigSession,
+    entry: &ConfigEntry,
+    source: SourceId,
+    SourceRetentionKeys { keep, keep_all }: SourceRetentionKeys,
+) -> Result<(), Failure> {
+    let old = session.state().policy.retention_of(source);
+    let base = if keep_all { RetentionPolicy::default() } else { own_rules(old) };
+    let retention = match rules(base, entry, keep) {
+        Some(_) if keep_all => {
+            return Err(at_key("keep-all", mistake("keep-all cannot be combined with another keep- key")));
+        }
+        Some(rules) => SourceRetention::Rules(rules),
+        None if keep_all || (*old == SourceRetention::KeepAll && !entry.has("keep-all")) => SourceRetention::KeepAll,
+        None => SourceRetention::Inherit,
+    };
+    if retention == *old {
+        return Ok(());
+    }
+    let owner = if session.is_real() { session.owner } else { None };
+    session.operate(|cx| retention::set_of_source(cx, SetSourceRetention { source, retention, owner, available: None }))
 }

@@ -1,4 +1,4 @@
-//! `[[source]]`: `source add`, `set`, `allow` and `remove`.
+//! `[[source]]`: `source add`, `set`, `allow` and `remove`, and `retention set --source`.
 //!
 //! Any node puts a source into the zone, but only its own node allows it. That node allows nothing that the file does
 //! not say: another node may have added a command to the source.
@@ -13,10 +13,11 @@ use zoneward_model::records::Source;
 use zoneward_model::sources::consistency::ReadOptions;
 use zoneward_model::sources::names::{SourceName, dfs_path};
 use zoneward_model::sources::workloads::Workload;
-use zoneward_ops::errors::Failure;
+use zoneward_ops::errors::{Failure, typed};
 use zoneward_ops::paths::source_paths;
 use zoneward_ops::sources::consent::{self, AllowRequest};
 use zoneward_ops::sources::{self, AddSource, ChangeSource, IfKnown, SharedPath, SourceReaders, SourceSettings};
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::ReadingDevice;
 use zoneward_sources::consent::{admission, allowed};
@@ -24,7 +25,7 @@ use zoneward_sources::kinds::folder::permitted::is_permitted;
 use zoneward_sources::kinds::remote;
 
 use super::{
-    ConfigTable, device, device_of, gone, names, source_name, store, stored_path, targets, waits_for_join,
+    ConfigTable, device, device_of, gone, names, retention, source_name, store, stored_path, targets, waits_for_join,
     waits_for_own_device,
 };
 use crate::cli::SourceArgs;
@@ -59,6 +60,8 @@ struct SourceEntry {
     path: PathBuf,
     #[command(flatten)]
     settings: SourceArgs,
+    #[command(flatten)]
+    retention: retention::SourceRetentionKeys,
 }
 
 fn all(session: &ConfigSession) -> Result<Vec<ConfigRecord>, Failure> {
@@ -107,7 +110,7 @@ fn record(session: &ConfigSession, source: &Source) -> Result<ConfigRecord, Fail
         [one] => record.plain("node", one.as_str()),
         several => record.plain("node", several),
     };
-    Ok(record
+    let record = record
         .optional("priority", source.priority, 0)
         .optional("copies", source.copies, None)
         .optional("target", targets, vec!["all"])
@@ -130,7 +133,8 @@ fn record(session: &ConfigSession, source: &Source) -> Result<ConfigRecord, Fail
         .optional("snapshot", reading.snapshot.name(), initial.snapshot.name())
         .text("snapshot-command", reading.snapshot_command.as_ref())
         .implied(ALLOWED, is_allowed(session, source)?)
-        .implied(KEPT_WRITE_ONLY, source.is_on(here.node) && admission::is_kept_write_only(here, source)?))
+        .implied(KEPT_WRITE_ONLY, source.is_on(here.node) && admission::is_kept_write_only(here, source)?);
+    Ok(retention::with_source_keys(record, state.policy.retention_of(source.id)))
 }
 
 /// The sources of a path on these nodes, or on any if there are none. A source that has moved to a mirror is still
@@ -209,7 +213,7 @@ fn changes(
     session: &ConfigSession,
     entry: &ConfigEntry,
     before: Option<&ConfigRecord>,
-) -> Result<SourceSettings, Failure> {
+) -> Result<(SourceSettings, retention::SourceRetentionKeys), Failure> {
     entry.refuse_empty("target")?;
     if entry.text("password-file").and_then(variable_in).is_some() {
         let failure = mistake("a database's password is read at each backup, so it cannot come from a variable");
@@ -222,7 +226,7 @@ fn changes(
             entry.remove(key);
         }
     }
-    let SourceEntry { settings: args, .. } = session.parse(&entry)?;
+    let SourceEntry { settings: args, retention, .. } = session.parse(&entry)?;
     let mut settings = settings(session.zone, &args)?;
     if entry.has("write-only") {
         settings.write_only = Some(args.write_only);
@@ -233,7 +237,7 @@ fn changes(
     if entry.resets.contains(&"copies") {
         settings.copies = Some(None);
     }
-    Ok(settings)
+    Ok((settings, retention))
 }
 
 fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord, Failure> {
@@ -242,7 +246,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     let old = known(session, entry)?;
     let before = old.map(|old| record(session, old)).transpose()?;
     let was_allowed = old.map(|old| is_allowed(session, old)).transpose()? == Some(true);
-    let mut settings = changes(session, entry, before.as_ref())?;
+    let (mut settings, keys) = changes(session, entry, before.as_ref())?;
     let write_only = settings.write_only;
     let change = match old {
         Some(old) => {
@@ -255,6 +259,9 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
             session.operate(|cx| sources::change(cx, request))?
         }
         None => {
+            if session.is_offline() && nodes.contains(&session.me()) {
+                warn_of_move(session, &path);
+            }
             let request = AddSource {
                 id: SourceId::random(),
                 path: OsStr::from_bytes(&path).into(),
@@ -271,6 +278,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         report_path(&change);
         report_patterns(&change, false);
     }
+    retention::put_of_source(session, entry, change.source.id, keys)?;
 
     let source = session.state().sources.get(&change.source.id).cloned().ok_or_else(gone)?;
     let mut after = record(session, &source)?;
@@ -294,6 +302,27 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         after.predict(KEPT_WRITE_ONLY, write_only && source.is_on(session.me()));
     }
     Ok(after)
+}
+
+/// A table with another path is another source. Whoever has only moved the folder probably wants its history.
+fn warn_of_move(session: &ConfigSession, new_path: &[u8]) {
+    let is_folder = |path: &[u8]| path.starts_with(b"/");
+    for old in session.state().sources.values() {
+        if is_folder(new_path)
+            && is_folder(&old.path)
+            && old.is_on(session.me())
+            && !is_in_file(session, &old.path)
+            && !Path::new(OsStr::from_bytes(&old.path)).exists()
+        {
+            let [from, to] = [old.path.as_slice(), new_path].map(show_path);
+            session.g.out().warn(t!(
+                "{to} is a new source, without the history of {from}. If that folder was moved, run this before you \
+                 apply the file: zoneward source move {} {}",
+                typed(&from),
+                typed(&to)
+            ));
+        }
+    }
 }
 
 /// Whether the file says all that this node would allow with a source.

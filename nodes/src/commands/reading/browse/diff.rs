@@ -1,16 +1,16 @@
 //! `diff`: the differences between two checkpoints or recovery points, or between two folders in them.
 
-use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
 
 use zoneward_model::sources::names;
 use zoneward_model::sources::path_clashes::bare;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::paths::diff::differences;
 use zoneward_ops::paths::stored_names::{DeviceScope, FIND, ListedPath, held, hold, name, one_name};
 use zoneward_ops::retention::history::{deleted_versions, previous_version};
 use zoneward_ops::text::units::{bytes, show_path};
 use zoneward_restore::history::{History, HistoryItem, SourceOrder};
-use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::Zone;
 use zoneward_zone::util::paths::is_within;
 
@@ -19,25 +19,6 @@ use crate::cli::{DiffArgs, GlobalArgs};
 use crate::columns::{self, word};
 use crate::commands::reading::stored_names::{CheckpointPath, SelectedRecoveryPoint, is_for_person, warn_of_moments};
 use crate::output::Out;
-
-/// The difference between two entries of one path, as a word.
-fn difference(a: &HistoryItem, b: &HistoryItem) -> Option<&'static str> {
-    let names = |e: &HistoryItem| matches!(e.meta.kind, EntryKind::File | EntryKind::HardLink);
-    if a.meta.kind != b.meta.kind && names(a) && names(b) {
-        // One name of a file is stored with the content, and the others link to it. A change of that choice is no
-        // change of the file.
-        return Some(if (a.meta.size, a.meta.mtime) == (b.meta.size, b.meta.mtime) { "metadata" } else { "content" });
-    }
-    if a.meta.kind != b.meta.kind {
-        return Some("type");
-    }
-    // A further hard link has no fingerprints, so its time decides.
-    if !a.has_content_of(b) || (a.meta.kind == EntryKind::HardLink && a.meta.mtime != b.meta.mtime) {
-        return Some("content");
-    }
-    let meta = |e: &HistoryItem| (e.meta.mode, e.meta.uid, e.meta.gid, e.own_time());
-    (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
-}
 
 #[derive(Clone)]
 struct Side {
@@ -167,21 +148,12 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(FIND));
     }
     let mut counts = [0u64; 3];
-    loop {
-        let order = match (left.peek(), right.peek()) {
-            (Some(Ok((x, _))), Some(Ok((y, _)))) => path_cmp(x, y),
-            _ => Ordering::Equal,
-        };
-        let x = if order.is_le() { left.next().transpose()? } else { None };
-        let y = if order.is_ge() { right.next().transpose()? } else { None };
-        let (sign, what, slot, item) = match (&x, &y) {
-            (Some((_, x)), None) => ("-", "gone", 0, x),
-            (None, Some((_, y))) => ("+", "new", 1, y),
-            (Some((_, x)), Some((_, y))) => match difference(x, y) {
-                Some(what) => ("M", what, 2, y),
-                None => continue,
-            },
-            (None, None) => break,
+    for change in differences(left, right) {
+        let (what, item) = change?;
+        let (sign, slot) = match what {
+            "gone" => ("-", 0),
+            "new" => ("+", 1),
+            _ => ("M", 2),
         };
         counts[slot] += 1;
         let path = show_path(bare(&item.name));

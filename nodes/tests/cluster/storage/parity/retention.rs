@@ -1,4 +1,4 @@
-//! Forgetting, taking that back, tags, and the zone's retention policy.
+//! Forgetting, taking that back, tags, and the retention policies.
 
 use std::fs;
 
@@ -16,6 +16,8 @@ fn subject(side: &Side) -> Value {
     let (policy, all) = (&state.policy, state.complete());
     json!({
         "rules": policy.retention, "grace_s": policy.grace_s, "auto_prune": policy.auto_prune,
+        "sources": policy.source_retention.values().collect::<Vec<_>>(),
+        "forgotten_versions": all.iter().filter(|c| c.tasks[0].forgotten.is_some()).map(|c| c.seq).collect::<Vec<_>>(),
         "tags": all.iter().map(|c| &c.tags).collect::<Vec<_>>(),
         "forgotten": all.iter().filter(|c| c.forgotten.is_some()).map(|c| c.seq).collect::<Vec<_>>(),
     })
@@ -166,4 +168,44 @@ fn a_witness_passes_a_request_to_forget_on() {
     let forget = || Some(witness.send(&("POST /checkpoints/2/forget", Value::Null)));
     until("the witness knows the zone", || forget().filter(|a| ![401, 404, 412, 428, 503].contains(&a.status))).ok(200);
     until("the backup is forgotten", || (subject(&p.rest)["forgotten"] == json!([2])).then_some(()));
+}
+
+#[test]
+fn versions_are_forgotten_and_taken_back_alike() {
+    let p = with_checkpoints();
+    let both = |command: &str, name: &str| {
+        let apply = if command == "forget" { " --apply" } else { "" };
+        let request = format!("POST /sources/{{source:docs}}/history/{name}/{command}");
+        (format!("{command} {name} --source {{dir}}/docs{apply}"), request)
+    };
+    for (command, name, exit_number, (status, number)) in [
+        ("forget", "4", (4, 1622), (409, 3006)),
+        ("forget", "3", (4, 1623), (403, 3050)),
+        ("forget", "99", (1, 1601), (404, 3004)),
+        ("undelete", "2", (1, 1624), (409, 3006)),
+    ] {
+        let (line, request) = both(command, name);
+        p.refuses(&line, exit_number, (&request, Value::Null), (status, number, ""));
+    }
+    for (command, marked) in [("forget", json!([2])), ("forget", json!([2])), ("undelete", json!([]))] {
+        let (line, request) = both(command, "2");
+        let state = p.accepts(&line, (&request, Value::Null));
+        assert_eq!((&state["forgotten_versions"], &state["forgotten"]), (&marked, &json!([])));
+    }
+}
+
+#[test]
+fn a_sources_policy_is_set_and_refused_alike() {
+    let p = Parity::new(subject);
+    p.files(|dir| fs::create_dir(dir.join("docs")).unwrap());
+    p.prepare("source add {dir}/docs");
+    let line = |options: &str| format!("retention set --source {{dir}}/docs {options}");
+    let put = |retention: Value| ("PUT /sources/{source:docs}/retention", json!({"retention": retention}));
+    p.refuses(&line("--keep-last 0"), (2, 1621), put(json!({"rules": {}})), (422, 3010, "/retention/rules"));
+    let bad_tag = put(json!({"rules": {"tags": ["a,b"]}}));
+    p.refuses(&line("--keep-tag a,b"), (2, 1625), bad_tag, (422, 3010, "/retention/rules/tags/0"));
+    let state = p.accepts(&line("--keep-yearly 10"), put(json!({"rules": {"yearly": 10}})));
+    assert_eq!((&state["sources"][0]["rules"]["yearly"], &state["rules"]), (&json!(10), &Value::Null));
+    assert_eq!(p.accepts(&line("--keep-all"), put(json!("keep_all")))["sources"], json!(["keep_all"]));
+    assert_eq!(p.accepts(&line("--inherit"), put(json!("inherit")))["sources"], json!([]));
 }

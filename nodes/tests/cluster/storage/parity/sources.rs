@@ -222,3 +222,29 @@ fn the_intended_differences_of_sources_stay() {
     assert_eq!(last_json(&p.cli.run("source add {dir}/missing --shared"))["code"], "ZW-1403");
     p.rest.send(&post(json!({"path": "{dir}/missing", "nodes": []}))).ok(201);
 }
+
+#[test]
+fn sources_are_moved_and_refused_alike() {
+    let p = with_folders(&["docs/inner", "taken"]);
+    for name in ["docs --exclude {dir}/docs/cache", "docs/inner", "taken"] {
+        p.prepare(&format!("source add {{dir}}/{name}"));
+    }
+    let both = |to: &str| {
+        let request = ("POST /sources/{source:docs}/move", json!({"path": format!("{{dir}}/{to}")}));
+        (format!("source move {{dir}}/docs {{dir}}/{to}"), request)
+    };
+    for (to, exit_number, problem) in [
+        ("docs", (4, 1201), (409, 3006, "")),
+        ("taken", (4, 1201), (409, 3006, "")),
+        ("nowhere", (1, 1401), (422, 1401, "/path")),
+        ("home", (4, 1417), (422, 1417, "/path")),
+    ] {
+        let (line, request) = both(to);
+        p.refuses(&line, exit_number, request, problem);
+    }
+    p.files(|dir| fs::rename(dir.join("docs"), dir.join("papers")).unwrap());
+    let (line, request) = both("papers");
+    let sources = &p.accepts(&line, request)["sources"];
+    assert_eq!(sources["papers"]["excludes"], json!(["{dir}/papers/cache"]));
+    assert_eq!(sources["inner"]["path"], "{dir}/papers/inner");
+}

@@ -18,6 +18,7 @@ use zoneward_zone::util::paths::is_within;
 
 use super::spool::ArchiveSpool;
 use super::writer::{ZipHeader, ZipWriter};
+use crate::api::share::deleted_around;
 
 /// Bytes of each list that stay in memory.
 const MEMORY_MAX: usize = 1 << 20;
@@ -69,6 +70,9 @@ impl ArchiveNotes {
     pub fn add_gaps(&mut self, zone: &Zone, history: &History, on: CheckpointId, folder: &[u8]) -> io::Result<()> {
         let state = zone.state();
         let closed = history.closed(on);
+        for warning in deleted_around(zone, on, folder) {
+            self.add_with_reason(ArchiveNote::Unreadable, &show_path(folder), &warning)?;
+        }
         for held in sources_of(zone, on) {
             let is_inside = is_within(&held.name, folder);
             if !is_inside && !is_within(folder, &held.name) {

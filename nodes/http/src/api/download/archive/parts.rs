@@ -14,8 +14,9 @@ use zoneward_restore::moment::ZoneAtTime;
 use zoneward_sectors::tree::entry::{EntryKind, Meta};
 use zoneward_zone::errors::ZoneError;
 
-use super::{DownloadAccess, missing, no_folder};
+use super::{DownloadAccess, no_folder};
 use crate::api::Problem;
+use crate::api::download::missing_in;
 use crate::api::file_jobs::{FileJobLane, FileJobPending, run_job_at};
 use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::queries::files::{checkpoint, chosen, stored_name};
@@ -174,7 +175,7 @@ fn cut(
         }
     }
     if parts.is_empty() {
-        return Ok(Err(missing()));
+        return Ok(Err(missing_in(&view.zone, view.checkpoint, &name)));
     }
     let taken = TakenView::all(view.zone.state(), view.zone.node(), &view.taken);
     Ok(Ok(Counted { parts, taken, fixed_ms: fixed_time(view) }))

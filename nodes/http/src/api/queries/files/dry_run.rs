@@ -43,6 +43,9 @@ pub struct DryRunView {
     pub left_by_cut: Vec<String>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
+    /// Warnings of the sources here whose versions were deleted from this checkpoint.
+    #[schema(value_type = Vec<String>)]
+    pub deleted_versions: Vec<Text>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -91,8 +94,10 @@ fn compare(
             list.push(FateView { path: show_path(path), action, kept: kept.map(show_path), why });
         }
     })?;
+    let on = (ask.checkpoint, ask.when);
     Ok(Ok(DryRunView {
-        alarms: alarms::around((api, &SourceShare::All), (ask.checkpoint, ask.when), &taken(&view), &ask.paths),
+        deleted_versions: SourceShare::All.deleted_versions(view.zone.state(), api.node.id(), on, &ask.paths),
+        alarms: alarms::around((api, &SourceShare::All), on, &taken(&view), &ask.paths),
         entries: sums.entries,
         bytes: sums.bytes,
         put_aside_count: sums.put_aside,

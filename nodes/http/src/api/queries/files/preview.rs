@@ -12,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::{RestoreOrder, RestoreRefusal, check_new, folder_around};
+use zoneward_base::message::Text;
 use zoneward_model::sources::path_clashes::meet;
 use zoneward_ops::health::issues::device_name;
 use zoneward_ops::moments::{RestoreTime, TakenView};
@@ -48,6 +49,9 @@ pub struct PreviewView {
     pub taken: Vec<TakenView>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
+    /// Warnings of the sources here whose versions were deleted from this checkpoint.
+    #[schema(value_type = Vec<String>)]
+    pub deleted_versions: Vec<Text>,
     pub paths: Vec<String>,
     /// The name of the answering node, and the folder there.
     pub device: String,
@@ -136,6 +140,7 @@ pub async fn preview(
         to: show_path(ask.to.as_os_str().as_bytes()),
         free_bytes,
         alarms: alarms::around((api, share), (ask.checkpoint, ask.when), &counted.taken, &ask.paths),
+        deleted_versions: share.deleted_versions(&state, api.node.id(), (ask.checkpoint, ask.when), &ask.paths),
         put_back_on: put_back_on(api, share, &ask.paths),
         ..counted
     })

@@ -39,7 +39,8 @@ pub async fn search(api: &Data<Api>, text: &str, manner: &BrowseOptions) -> Resu
     let (view, on) = frame(&api.now(), manner)?;
     let Some((on, when)) = on else { return Ok(view) };
     let followed: Vec<SourceId> = manner.followed(api, b"/").into_iter().map(|(id, _)| id).collect();
-    let view = FilesView { moments: !followed.is_empty(), ..view };
+    let deleted_versions = manner.share.deleted_versions(&api.now(), api.node.id(), (on.checkpoint, when), &[]);
+    let view = FilesView { moments: !followed.is_empty(), deleted_versions, ..view };
     let question = Query { on, sought, deleted: manner.deleted, threads: api.node.threads };
     let reader = (api, &manner.share);
     let lane = (FileJobLane::Search, manner.timeouts.0);
