@@ -33,7 +33,7 @@ use crate::widgets::parts::{StatusColor, callout, command, english_sentence, mom
 #[cfg(test)]
 pub use self::examples::examples;
 
-pub use self::rows::{fitting, html_len};
+pub use self::rows::{breakable, fitting, html_len};
 
 /// How long a page waits for the numbers of versions. Later ones are filled in.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(25);

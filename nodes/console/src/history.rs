@@ -14,7 +14,7 @@ use zoneward_ops::Caller;
 use zoneward_ops::text::units::{bytes, count};
 
 use crate::access::signed_in::SignedIn;
-use crate::files::{being_read, fitting, html_len, versions};
+use crate::files::{being_read, breakable, fitting, html_len, versions};
 use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
@@ -149,7 +149,7 @@ fn change_row(v: &PageRequest, c: &VersionChangesView, file: &ChangedFileView) -
     let shown = inside.filter(|rest| !rest.is_empty()).unwrap_or(&file.path);
     html! { tr {
         th scope="row" {
-            @if file.kind == "dir" { (name(format!("{shown}/"))) } @else { a href=(v.to(versions::address(&file.path))) { (name(shown)) } }
+            @if file.kind == "dir" { (name(breakable(&format!("{shown}/")))) } @else { a href=(v.to(versions::address(&file.path))) { (name(breakable(shown))) } }
             span.hush { @match file.change {
                 "new" => (say!(v, "New")),
                 "gone" => (say!(v, "Deleted")),
@@ -164,18 +164,10 @@ fn change_row(v: &PageRequest, c: &VersionChangesView, file: &ChangedFileView) -
 /// The sources that lose versions.
 pub fn losses(v: &PageRequest, all: &[LossView]) -> Html {
     html! { @if !all.is_empty() {
-        table {
-            thead { tr {
-                th scope="col" { (say!(v, "Source")) }
-                th scope="col" { (say!(v, "Versions deleted")) }
-                th scope="col" { (say!(v, "Versions kept")) }
-            } }
-            tbody { @for loss in all.iter().take(ROWS_MAX) { tr {
-                th scope="row" { a href=(v.to(addresses::history(&loss.id))) { (name(&loss.name)) } }
-                td.number { (count(loss.versions.len() as u64)) }
-                td.number { (count(loss.left as u64)) }
-            } } }
-        }
+        table { tbody { @for loss in all.iter().take(ROWS_MAX) { tr { th scope="row" {
+            a href=(v.to(addresses::history(&loss.id))) { (name(breakable(&loss.name))) }
+            span.hush { (say!(v, "Loses {versions}, keeps {left}", versions = v.many(loss.versions.len() as u64, "version", "versions"), left = loss.left)) }
+        } } } } }
         @if all.len() > ROWS_MAX { p.hush { (say!(v, "and {n} more", n = all.len() - ROWS_MAX)) } }
     } }
 }

@@ -170,7 +170,7 @@ fn row(v: &PageRequest, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64
 }
 
 /// A path that wraps at its slashes.
-fn breakable(path: &str) -> Html {
+pub fn breakable(path: &str) -> Html {
     html! { @for part in path.split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
 }
 

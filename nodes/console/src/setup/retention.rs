@@ -190,6 +190,7 @@ fn effect(v: &PageRequest, r: &RetentionOverview) -> Html {
             @if !r.selection.is_empty() { p #freed data-live[r.freed.is_none()] { (freed(v, r)) } }
             (history::losses(v, &r.loses))
             @if !r.going.is_empty() {
+                p { (say!(v, "These checkpoints would be deleted:")) }
                 table { tbody { @for b in r.going.iter().take(ROWS_MAX) { tr { th scope="row" {
                     a href=(v.to(format!("activity/{}", b.id))) { (v.moment(&b.started_ms)) } (on_devices(v, &b.devices))
                     span.hush { (name(b.sources[..b.sources.len().min(SOURCES_MAX)].join(", "))) @if b.sources.len() > SOURCES_MAX { ", …" } }

@@ -132,7 +132,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "id created_ms owner_fingerprint owner_public owner_sign_public sector_max_log2 secret_epoch secret_check \
          secret_stale secret_next owner_files owner_file_by generation vouched credit_ms owner_words last_word \
          former_nodes parallel separate roster cut_off mandates awaited overtaken departure reunion journals alarms \
-         parts_due given_up feature_level awaits_upgrade",
+         parts_due given_up feature_level awaits_upgrade erasures",
     );
     has_fields::<records::TargetRecord>(
         "target",
@@ -160,7 +160,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "retention",
         "auto_prune=prune keep_moments_s=keep-moments grace_s=grace",
         "schedules conditions pause limits audits names retention source_retention keeps_whole_checkpoints former \
-         maintenance store erasures",
+         maintenance store",
     );
     has_fields::<retention_policy::RetentionPolicy>(
         "retention",

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::console::{led_to, says};
 use super::getting_back::unpacked;
-use super::{Answer, Daemon};
-use crate::support::{last_json, noise, until, write_file};
+use super::{Answer, Daemon, command};
+use crate::support::{exits, last_json, noise, start, until, write_file};
 
 struct Source {
     path: String,
@@ -166,9 +166,9 @@ fn whoever_reads_a_checkpoint_that_lost_a_version_is_told_and_steps_past_it() {
 fn a_sources_policy_is_previewed_and_set_and_a_shorter_one_waits() {
     let (d, t, [letters, photos]) = two_sources();
     let owner = d.cookie();
-    let rules = format!("source={}&keep=some&last=1&hourly=0&daily=0&weekly=0&monthly=0&yearly=0", letters.id);
+    let rules = format!("source={}&keep=some&last=2&hourly=0&daily=0&weekly=0&monthly=0&yearly=0", letters.id);
     let preview = d.page(&owner, &format!("/rules?{rules}"));
-    for words in ["Would delete 2 versions.", "still applies for 30 days", &format!("sources/{}/history", letters.id)] {
+    for words in ["Would delete 1 version.", "still applies for 30 days", &format!("sources/{}/history", letters.id)] {
         assert!(says(&preview, words), "{words}");
     }
     assert!(!says(&preview, &photos.id));
@@ -181,14 +181,14 @@ fn a_sources_policy_is_previewed_and_set_and_a_shorter_one_waits() {
     d.change("PUT", &t, &letters.route("retention"), &before, Some(&inherit)).problem(412, 3007);
 
     let own = d.get(&t, &letters.route("retention")).ok(200);
-    assert_eq!(own["retention"]["rules"]["last"], 1);
+    assert_eq!(own["retention"]["rules"]["last"], 2);
     assert_eq!(own["former"], json!([{"retention": "inherit", "seconds_left": 30 * 86_400}]));
     let zone = d.get(&t, "/api/v1/retention").ok(200);
     assert_eq!((&zone["sources"], &zone["loses"], &zone["rules"]), (&json!([own]), &json!([]), &Value::Null));
 
-    d.ok(&["retention", "set", "--source", &letters.path, "--keep-last", "1", "--owner"]);
+    d.ok(&["retention", "set", "--source", &letters.path, "--keep-last", "2", "--owner"]);
     let zone = d.get(&t, "/api/v1/retention").ok(200);
-    assert_eq!((column(&zone["loses"], "versions"), &zone["due"]), (json!([[1, 2]]), &json!([])));
+    assert_eq!((column(&zone["loses"], "versions"), &zone["due"]), (json!([[1]]), &json!([])));
 }
 
 #[test]
@@ -213,10 +213,18 @@ fn an_erasure_is_shown_with_each_target_only_to_those_who_may_see_file_names() {
 #[test]
 fn a_token_of_another_node_moves_a_source_but_does_not_allow_its_new_path() {
     let d = Daemon::new();
-    let other = d.join("other");
+    d.admit("other", &[]);
+    // The nodes of one user on one machine share their consent.
+    let as_stranger = |args: &[&str]| {
+        let mut command = command(&d.dir.path().join("other"), args);
+        command.env("XDG_STATE_HOME", d.dir.path().join("stranger"));
+        command
+    };
+    let _up = start(as_stranger(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]));
     let [old, new] = ["old", "new"].map(|name| d.source(name));
     d.ok(&["backup", &old]);
-    let foreign = other.token(&["admin"]);
+    let made = exits(0, &mut as_stranger(&["--quiet", "token", "create", "--label", "other", "--scope", "admin"]));
+    let foreign = made.split_whitespace().find(|word| word.starts_with("zwt_")).unwrap().to_owned();
     let at = format!("/api/v1/sources/{}", d.source_id(&old));
     until("the token is known", || (d.get(&foreign, &at).status == 200).then_some(()));
     let moved = d.change("POST", &foreign, &format!("{at}/move"), &d.etag(&foreign, &at), Some(&json!({"path": new})));

@@ -225,7 +225,7 @@ fn the_intended_differences_of_sources_stay() {
 
 #[test]
 fn sources_are_moved_and_refused_alike() {
-    let p = with_folders(&["docs/inner", "taken"]);
+    let p = with_folders(&["docs/inner", "taken/inner", "home/inner"]);
     for name in ["docs --exclude {dir}/docs/cache", "docs/inner", "taken"] {
         p.prepare(&format!("source add {{dir}}/{name}"));
     }
@@ -236,7 +236,7 @@ fn sources_are_moved_and_refused_alike() {
     for (to, exit_number, problem) in [
         ("docs", (4, 1201), (409, 3006, "")),
         ("taken", (4, 1201), (409, 3006, "")),
-        ("nowhere", (1, 1401), (422, 1401, "/path")),
+        ("nowhere", (1, 1403), (422, 1403, "/path")),
         ("home", (4, 1417), (422, 1417, "/path")),
     ] {
         let (line, request) = both(to);
