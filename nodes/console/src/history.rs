@@ -3,7 +3,6 @@
 use actix_web::web::{Data, Path, ReqData};
 use actix_web::{get, post};
 use maud::{Html, html};
-use zoneward_base::message::Text;
 use zoneward_http::api::Api;
 use zoneward_http::api::actions::retention::undelete_version;
 use zoneward_http::api::protocol::pagination::PageParams;
@@ -18,7 +17,7 @@ use crate::files::{being_read, breakable, fitting, html_len, versions};
 use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Fields, exact};
-use crate::widgets::parts::{self, StatusColor, back, english, heading, name, named, state};
+use crate::widgets::parts::{self, StatusColor, back, heading, name, named, state};
 use crate::{MenuEntry, Page, PageRequest, PageResult};
 
 /// Versions on one page, and sources in a list of losses.
@@ -96,16 +95,12 @@ fn row(v: &PageRequest, source: &str, version: &SourceVersionView) -> Html {
 }
 
 fn keeping(v: &PageRequest, source: &str, version: &SourceVersionView) -> Html {
-    let mut reasons = version.reasons.clone();
-    reasons.retain(|reason| *reason != zoneward_backup::retention::NO_POLICY);
     html! {
         @if version.forgotten.is_some() { div.row {
             (state(StatusColor::Warn, say!(v, "Marked for deletion")))
             @if v.is_owner() { (parts::post(v, &addresses::history(source), say!(v, "Undelete"), true, &[("version", &version.checkpoint)])) }
         } } @else if version.reasons.is_empty() {
             span.hush { (say!(v, "The retention policy no longer keeps it")) }
-        } @else if !reasons.is_empty() {
-            span.hush { (english(v, t!("Kept: {}", Text::join(reasons.iter(), ", ")))) }
         }
     }
 }
@@ -191,11 +186,7 @@ pub fn examples() -> Vec<crate::Example> {
             changed_files: seq % 4,
             removed: seq % 3,
             new_bytes: (seq % 9) << 19,
-            reasons: match seq {
-                50 => vec!["last", "daily"],
-                47 | 48 => Vec::new(),
-                _ => vec!["daily"],
-            },
+            reasons: if matches!(seq, 47 | 48) { Vec::new() } else { vec!["daily"] },
             forgotten: (seq == 47).then(|| hours_ago(2.0)),
             ..SourceVersionView::default()
         }

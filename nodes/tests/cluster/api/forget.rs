@@ -112,9 +112,11 @@ fn tags_and_retention_are_settings_and_the_grace_grows_only() {
     assert_eq!((&set["rules"]["tags"], &set["grace_seconds"]), (&json!(["keep"]), &json!(grace + 60)));
     // A token cannot sign, so the former rules still count.
     assert_eq!((&set["due"], set["kept_by_former_rules"].as_array().unwrap().len()), (&json!([]), 2), "{set}");
+    assert_eq!(set["former"], json!([{"retention": "keep_all", "seconds_left": 30 * 86_400}]));
     assert!(d.run(&["retention", "set", "--keep-last", "1", "--keep-tag", "keep"]).status.success());
     let set = d.get(&t, path).ok(200);
     // The newest and the one with the tag stay; the third takes much with it.
+    assert_eq!(set["loses"][0]["versions"], json!([2, 3]));
     assert_eq!(set["due"].as_array().unwrap().len(), 2, "{set}");
     assert!(set["needs_owner"].as_str().is_some_and(|w| w.contains("MiB")), "{set}");
     d.change("PUT", &t, path, &seen, Some(&json!({"rules": null, "grace_seconds": grace + 60}))).problem(412, 3007);

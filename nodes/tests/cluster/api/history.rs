@@ -159,7 +159,7 @@ fn whoever_reads_a_checkpoint_that_lost_a_version_is_told_and_steps_past_it() {
     for query in ["", "?version=4"] {
         assert_eq!(d.page(&member, &format!("/sources/{}/history{query}", letters.id)).status, 404);
     }
-    assert!(says(&page(&owner, &format!("/sources/{}/history?version=4", letters.id)), "sent/&lt;b&gt;"));
+    assert!(says(&page(&owner, &format!("/sources/{}/history?version=4", letters.id)), "&lt;b&gt;"));
 }
 
 #[test]
@@ -187,8 +187,9 @@ fn a_sources_policy_is_previewed_and_set_and_a_shorter_one_waits() {
     assert_eq!((&zone["sources"], &zone["loses"], &zone["rules"]), (&json!([own]), &json!([]), &Value::Null));
 
     d.ok(&["retention", "set", "--source", &letters.path, "--keep-last", "2", "--owner"]);
+    d.when(&t, &letters.route("history"), |history| history["items"][2]["forgotten"].is_string());
     let zone = d.get(&t, "/api/v1/retention").ok(200);
-    assert_eq!((column(&zone["loses"], "versions"), &zone["due"]), (json!([[1]]), &json!([])));
+    assert_eq!((&zone["sources"][0]["former"], &zone["forgotten"]), (&json!([]), &json!([])));
 }
 
 #[test]

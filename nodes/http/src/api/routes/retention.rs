@@ -91,7 +91,7 @@ pub struct RetentionView {
     pub kept_by_former_rules: Vec<String>,
     /// Checkpoints that are forgotten.
     pub forgotten: Vec<ForgottenView>,
-    /// The sources that lose versions with the next backup, also from checkpoints that stay.
+    /// The versions that are due to be forgotten, also those in checkpoints that stay.
     pub loses: Vec<LossView>,
     /// The zone's former policies that still apply, the oldest first.
     pub former: Vec<FormerView>,
