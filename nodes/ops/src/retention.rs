@@ -25,13 +25,13 @@ pub mod unreferenced;
 use std::collections::BTreeSet;
 
 pub use zoneward_backup::retention::Selection;
-use zoneward_model::commands::{Command, LEVEL};
+use zoneward_model::commands::Command;
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_model::retention::retention_policy::{RetentionPolicy, over};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use crate::OpContext;
-use crate::errors::{Failure, as_conflict, table};
+use crate::errors::Failure;
 use crate::notifications::alerts::changes::{self, ChangeKind};
 pub use forget::{ForgetPlan, ForgetRequest, ForgetSelection, can_forget, forget, plan, separate_histories, undelete};
 pub use numbers::{find, find_where, numbers};
@@ -66,16 +66,6 @@ fn all_in_grace(state: &State) -> Selection {
     let all = state.versions_where(|_| true).into_values().flatten();
     let marked = all.filter(|version| version.task.forgotten.is_some_and(|mark| !mark.is_over(state)));
     Selection { checkpoints: in_grace(state), versions: marked.map(|version| version.reference()).collect() }
-}
-
-/// Refuses a change that nodes of the previous release could not apply.
-pub(crate) fn require_level(state: &State) -> Result<(), Failure> {
-    if state.feature_level() >= LEVEL {
-        return Ok(());
-    }
-    let failure = Failure::new(table::CHANGE_REFUSED, t!("this needs feature level {LEVEL}"));
-    Err(as_conflict(failure)
-        .help("the zone reaches that level once all nodes run this release. zoneward status lists those that do not"))
 }
 
 /// Brings the zone's trusted time up to date, because grace periods and waits begin at it. A daemon does that by

@@ -10,6 +10,7 @@ mod continuous;
 pub mod databases;
 pub mod devices;
 mod drills;
+pub(crate) mod erased;
 pub mod import;
 mod inherit;
 mod relocate;

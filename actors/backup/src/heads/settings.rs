@@ -57,7 +57,13 @@ fn of_state(state: &State) -> Value {
         Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
     ]);
     // A higher feature level must reach the targets at once.
-    json!([settings, state.feature_level()])
+    let mut all = vec![settings, json!(state.feature_level())];
+    // Without these, the digest is the one that the previous release computes.
+    let erasures = Vec::from_iter(state.erasures().iter().map(|erasure| erasure.order.id));
+    if !erasures.is_empty() || !policy.source_retention.is_empty() {
+        all.push(json!([erasures, Vec::from_iter(&policy.source_retention)]));
+    }
+    all.into()
 }
 
 /// The digest of the settings in system data with these members.

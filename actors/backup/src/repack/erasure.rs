@@ -178,8 +178,8 @@ fn next_step(view: &RepackView, erasure: &Erasure) -> Result<NextStep, ZoneError
 }
 
 fn prunes_in_a_row(state: &State, erasure: &Erasure) -> usize {
-    let backups = state.history().filter(|checkpoint| checkpoint.rewrite.is_none());
-    let last_backup = backups.last().map_or(0, |checkpoint| checkpoint.seq);
+    let last_backup =
+        state.history().rfind(|checkpoint| checkpoint.rewrite.is_none()).map_or(0, |checkpoint| checkpoint.seq);
     let prunes = state.checkpoints.values().filter(|c| c.is_prune() && c.started_ms >= erasure.ordered_ms);
     prunes.filter(|prune| prune.seq > last_backup).count()
 }

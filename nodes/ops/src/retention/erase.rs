@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -16,18 +17,20 @@ use zoneward_model::records::{Source, State};
 use zoneward_model::retention::erasure::{ErasedPath, Erasure, ErasureOrder, ErasureStep, PATHS_MAX, TargetFinding};
 use zoneward_model::sources::path_clashes::{AmbiguousPath, meet};
 use zoneward_sectors::ids::{ErasureId, SourceId, TargetId};
+use zoneward_sectors::scan::database;
 use zoneward_zone::Zone;
 use zoneward_zone::util::paths::is_within;
 
+use super::advance_trusted_time;
 use super::history::source_name;
 use super::owner::{OwnerKeyPrompt, owner_word};
-use super::{advance_trusted_time, require_level};
 use crate::errors::{Failure, table, typed};
 use crate::notifications::alerts::changes::{self, ChangeKind};
-use crate::paths::patterns::escaped;
 use crate::paths::source_paths::other_names;
 use crate::paths::stored_names::{self, FIND};
+use crate::sources::erased;
 use crate::text::units::{duration, local_time, plural, show_path};
+use crate::zone::feature_level::require_level;
 use crate::{OpContext, OpOutcome, sources};
 
 /// The most other paths that a message names.
@@ -57,6 +60,11 @@ fn paths_of(zone: &Zone, text: &Path) -> Result<Vec<ErasedPath>, Failure> {
         // A link is erased as a link, and not the file that it leads to.
         let others = if typed_path.is_symlink() { Vec::new() } else { other_names(state, &typed_path) };
         names.extend(others.into_iter().map(|name| name.into_os_string().into_encoded_bytes()));
+        // A database's logs have its content too, and are backed up by themselves once it is excluded.
+        if typed_path.is_file() && File::open(&typed_path).and_then(|file| database::is_one(&file)).unwrap_or(false) {
+            let ends = [database::WAL, database::SHARED, database::JOURNAL];
+            names.extend(names.clone().iter().flat_map(|name| ends.map(|end| [name, end].concat())));
+        }
     }
     let is_near =
         |source: &&Source| names.iter().any(|name| meet(&source.path, name) && name.first() == source.path.first());
@@ -92,10 +100,13 @@ pub fn plan(zone: &Zone, typed_paths: &[PathBuf]) -> Result<ErasurePlan, Failure
     let mut paths = BTreeSet::new();
     let mut names = Vec::new();
     for text in typed_paths {
-        let found = paths_of(zone, text)?;
-        let outermost = found.iter().map(|erased| name_of(state, erased)).min_by_key(String::len);
-        names.extend(outermost.filter(|name| !names.contains(name)));
-        paths.extend(found);
+        paths.extend(paths_of(zone, text)?);
+    }
+    let all_names = BTreeSet::from_iter(paths.iter().map(|erased| name_of(state, erased)));
+    for name in all_names {
+        if !names.iter().any(|outer: &String| is_within(name.as_bytes(), outer.as_bytes())) {
+            names.push(name);
+        }
     }
     if paths.len() > PATHS_MAX {
         return Err(Failure::new(table::CHANGE_REFUSED, t!("at most {PATHS_MAX} paths can be erased at once")));
@@ -104,6 +115,7 @@ pub fn plan(zone: &Zone, typed_paths: &[PathBuf]) -> Result<ErasurePlan, Failure
         refuse_during_alarm(state, source)?;
         refuse_part_of_workload(state, source, &paths)?;
     }
+    paths.iter().try_for_each(|erased| refuse_unexcludable(zone, erased))?;
     let preview = preview(zone, &paths)?;
     if !preview.hard_links.is_empty() {
         let links = preview.hard_links.iter().take(NAMED_MAX).map(|link| typed(&name_of(state, link)));
@@ -172,18 +184,23 @@ fn not_erased(state: &State, paths: &BTreeSet<ErasedPath>, preview: &ErasurePrev
     all
 }
 
-/// The pattern that excludes exactly this path. `?` stands for a byte that is not text.
-fn pattern(source: &Source, path: &[u8]) -> String {
-    let full = [&source.path, b"/".as_slice(), path].concat();
-    let mut pattern = String::new();
-    for name in full.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
-        pattern.push('/');
-        for chunk in name.utf8_chunks() {
-            pattern += &escaped(chunk.valid());
-            pattern += &"?".repeat(chunk.invalid().len());
-        }
+fn pattern(source: &Source, path: &[u8]) -> Option<String> {
+    erased::pattern(&erased::full_path(source, path))
+}
+
+/// No pattern can exclude a name that is not UTF-8, so the next backup would store it again.
+fn refuse_unexcludable(zone: &Zone, erased: &ErasedPath) -> Result<(), Failure> {
+    let Some(source) = zone.state().sources.get(&erased.source) else { return Ok(()) };
+    let path = erased::full_path(source, &erased.path);
+    let is_gone = source.is_on(zone.node()) && Path::new(OsStr::from_bytes(&path)).symlink_metadata().is_err();
+    if erased.path.is_empty() || is_gone || erased::pattern(&path).is_some() {
+        return Ok(());
     }
-    pattern
+    Err(Failure::new(
+        table::CHANGE_REFUSED,
+        t!("{} cannot be excluded from later backups, because its name is not UTF-8", show_path(&path)),
+    )
+    .help("move it out of the source, and repeat the command on its node"))
 }
 
 /// Orders an erasure, unless the same one is under way. With `now` it has no grace period, and replaces those that wait.
@@ -217,7 +234,7 @@ pub fn order(
     for id in order.sources().difference(&whole) {
         let Some(mut source) = cx.state().sources.get(id).cloned() else { continue };
         let own = plan.paths.iter().filter(|erased| erased.source == *id);
-        let mut added = Vec::from_iter(own.map(|erased| pattern(&source, &erased.path)));
+        let mut added = Vec::from_iter(own.filter_map(|erased| pattern(&source, &erased.path)));
         added.retain(|pattern| !source.excludes.contains(pattern));
         if !added.is_empty() {
             source.excludes.extend(added.iter().cloned());
@@ -257,11 +274,14 @@ pub fn order(
 /// The erasures that were ordered for one of these typed paths. An erased source is no longer there to be looked up.
 pub fn ordered_for(zone: &Zone, typed_paths: &[PathBuf]) -> Result<Vec<Erasure>, Failure> {
     let mut names = Vec::new();
+    let mut paths = BTreeSet::new();
     for text in typed_paths {
         names.push(show_path(&stored_names::typed(zone, text)?.1));
-        names.extend(paths_of(zone, text).into_iter().flatten().map(|erased| name_of(zone.state(), &erased)));
+        paths.extend(paths_of(zone, text).into_iter().flatten());
     }
-    let is_meant = |erasure: &&Erasure| erasure.order.names.iter().any(|name| names.contains(name));
+    let is_meant = |erasure: &&Erasure| {
+        !erasure.order.paths.is_disjoint(&paths) || erasure.order.names.iter().any(|name| names.contains(name))
+    };
     Ok(zone.state().erasures().iter().filter(is_meant).cloned().collect())
 }
 
@@ -274,21 +294,27 @@ pub fn cancel(cx: &OpContext, erasure: &Erasure) -> Result<OpOutcome<()>, Failur
     }
     cx.propose(Command::Erase { step: ErasureStep::Cancel { id: order.id } })?;
     let state = cx.state();
-    let others = Vec::from_iter(state.erasures().iter().filter(|other| other.verified_ms.is_none()));
-    for id in order.sources() {
-        let Some(mut source) = state.source_ever(id).cloned() else { continue };
-        let is_still_erased = |pattern: &String| {
-            others
-                .iter()
-                .flat_map(|other| &other.order.paths)
-                .any(|it| it.source == id && self::pattern(&source, &it.path) == *pattern)
-        };
-        let mut excludes = source.excludes.clone();
-        excludes.retain(|pattern| !order.excludes.contains(&(id, pattern.clone())) || is_still_erased(pattern));
+    let pattern_of = |erased: &ErasedPath| pattern(state.source_ever(erased.source)?, &erased.path);
+    let others = state.erasures().iter().filter(|other| other.verified_ms.is_none());
+    let still_erased = BTreeSet::from_iter(others.flat_map(|other| &other.order.paths).filter_map(pattern_of));
+    let sources = order.sources();
+    for mut source in state.sources_ever().cloned() {
+        let (id, before) = (source.id, source.excludes.len());
+        for erased in &order.paths {
+            let Some(holder) = state.source_ever(erased.source) else { continue };
+            // The source may have moved since. One that the order does not name got its pattern later.
+            let end = erased::pattern(&erased.path).unwrap_or_default();
+            let was_added = match sources.contains(&id) {
+                true => erased.source == id && order.excludes.iter().any(|it| it.0 == id && it.1.ends_with(&end)),
+                false => !source.clashes(holder),
+            };
+            if was_added && let Some(pattern) = pattern_of(erased).filter(|it| !still_erased.contains(it)) {
+                source.excludes.retain(|other| *other != pattern);
+            }
+        }
         let is_live = state.sources.contains_key(&id);
         let comes_back = order.removed.contains(&id) && !is_live && !state.is_being_erased(id);
-        if comes_back || (is_live && excludes != source.excludes) {
-            source.excludes = excludes;
+        if comes_back || (is_live && source.excludes.len() != before) {
             cx.propose(Command::PutSource { source })?;
         }
     }

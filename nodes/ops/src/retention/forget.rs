@@ -24,12 +24,11 @@ use zoneward_sectors::ids::{CheckpointId, Digest, SourceId};
 use super::history::source_name;
 use super::owner::{OwnerKeyPrompt, owner_word};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
-use super::{
-    Selection, advance_trusted_time, all_in_grace, numbers, older_half, propose_in_order, records, require_level, tell,
-};
+use super::{Selection, advance_trusted_time, all_in_grace, numbers, older_half, propose_in_order, records, tell};
 use crate::errors::{Failure, as_conflict, table, typed};
 use crate::i18n::retention_holds::hold_text;
 use crate::notifications::alerts::changes::ChangeKind;
+use crate::zone::feature_level::require_level;
 use crate::{OpContext, OpOutcome};
 
 const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten checkpoints";

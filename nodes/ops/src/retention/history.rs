@@ -43,6 +43,7 @@ pub fn history(state: &State, source: SourceId) -> Vec<ListedVersion<'_>> {
     let listed = |version: Version<'_>| match reasons.get(&version.reference()) {
         Some(own) => own.clone(),
         None if version.forgotten().is_some() => Vec::new(),
+        None if state.policy.source_retention.contains_key(&source) => vec!["keep-all"],
         None => vec![NO_POLICY],
     };
     state

@@ -10,10 +10,11 @@ use zoneward_sectors::ids::SourceId;
 use super::owner::{OwnerKeyPrompt, available_keys};
 use super::policy::{check_rules, forgotten_warning};
 use super::tags::unused_tag_warnings;
-use super::{advance_trusted_time, previous_policy, require_level};
+use super::{advance_trusted_time, previous_policy};
 use crate::errors::Failure;
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::paths::source_paths::no_source;
+use crate::zone::feature_level::require_level;
 use crate::{OpContext, OpOutcome};
 
 pub struct SetSourceRetention<'a> {

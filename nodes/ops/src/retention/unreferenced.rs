@@ -18,6 +18,7 @@ use zoneward_zone::util::clock::now_ms;
 
 use super::owner::{OwnerKeyPrompt, owner_word};
 use crate::errors::{Failure, table};
+use crate::zone::feature_level::require_level;
 use crate::{OpContext, OpOutcome};
 
 /// The most files in one command, so that it stays well below the size limit of a log entry.
@@ -34,7 +35,7 @@ pub struct TargetReport {
 
 /// Reports the unknown files of each target. With `apply`, it also marks and releases them.
 pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<Vec<TargetReport>>, Failure> {
-    super::require_level(&cx.state())?;
+    require_level(&cx.state())?;
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;
     let present = present_nodes(cx)?;

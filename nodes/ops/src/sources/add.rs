@@ -122,10 +122,6 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
         )));
     }
     let predecessor = if old.is_none() { super::choice::predecessor(&state, &new) } else { None };
-    if predecessor.is_some_and(|former| state.is_being_erased(former.id)) {
-        let what = t!("{} is being erased, and cannot be backed up until that is done", show_path(&new.path));
-        return Err(Failure::new(table::CHANGE_REFUSED, what).help("zoneward erase --status"));
-    }
     let source = match (old, &request.readers) {
         (None, _) => Source { targets: super::choice::of_former(&state, &new), ..new },
         (Some(old), SourceReaders::These(_)) => Source { nodes: new.nodes, ..old.clone() },

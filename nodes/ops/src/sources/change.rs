@@ -248,6 +248,10 @@ impl SourcePut<'_> {
         }
         let pattern_notes = self.settings.apply(cx, &mut source)?;
         workload::complete_path(cx, &mut source);
+        if before.is_none() {
+            super::erased::refuse_inside(&cx.state(), &source)?;
+            super::erased::exclude(&cx.state(), &mut source);
+        }
         workload::check(&cx.state(), &source)?;
         remote::complete(cx, before.as_ref(), &mut source, self.settings)?;
         let comes_here = match &before {

@@ -3,23 +3,27 @@
 //! Patterns that name the old path follow it, in every source of the node. Otherwise a backup would store what they
 //! have excluded.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use zoneward_backup::repack::erasure::preview::preview;
 use zoneward_model::commands::Command;
 use zoneward_model::records::{Source, State};
+use zoneward_model::retention::erasure::ErasedPath;
 use zoneward_model::sources::path_clashes::meet;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::util::paths::is_within;
 
 use super::change::refuse_own;
+use super::erased;
 use crate::errors::{Failure, as_conflict, table, typed};
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::paths::patterns::escaped;
 use crate::paths::source_paths::no_source;
-use crate::retention::require_level;
 use crate::text::units::show_path;
+use crate::zone::feature_level::require_level;
 use crate::{OpContext, OpOutcome};
 
 /// Both paths are absolute.
@@ -76,6 +80,8 @@ pub fn move_folder(cx: &OpContext, request: &MoveFolder) -> Result<OpOutcome<Vec
     }
     for source in &moved {
         check(cx, &state, source)?;
+        refuse_overlap(cx, &state, request, source)?;
+        erased::refuse_inside(&state, source)?;
     }
     for source in
         state.sources.values().filter(|source| source.is_on(request.node) && !is_within(&source.path, &request.from))
@@ -95,16 +101,44 @@ pub fn move_folder(cx: &OpContext, request: &MoveFolder) -> Result<OpOutcome<Vec
         }
         cx.propose(command)?;
     }
+    let state = cx.state();
+    for before in state.sources.values().filter(|source| source.is_on(request.node) && meet(&source.path, &request.to))
+    {
+        let mut source = before.clone();
+        erased::exclude(&state, &mut source);
+        if source != *before {
+            cx.propose(Command::PutSource { source })?;
+        }
+    }
     changes::note(cx, ChangeKind::SourceMoved, vec![show_path(&request.from)]);
     Ok(OpOutcome::new(moved.iter().map(|source| source.id).collect()))
+}
+
+fn two_histories(path: &str, stored_as: &str) -> Failure {
+    let what = t!("{path} already has backups of its own, and two histories cannot be joined");
+    as_conflict(Failure::new(table::CHANGE_REFUSED, what))
+        .help(t!("to delete those backups first: zoneward erase {}", typed(stored_as)))
+}
+
+/// Refuses a new path that other sources have backed up. The moved source would hide their files in old checkpoints.
+fn refuse_overlap(cx: &OpContext, state: &State, request: &MoveFolder, moved: &Source) -> Result<(), Failure> {
+    let stays = |other: &&Source| other.is_on(request.node) && !is_within(&other.path, &request.from);
+    let mut paths = BTreeSet::new();
+    for other in state.sources_ever().filter(stays).filter(|other| meet(&other.path, &moved.path)) {
+        let inside = moved.path.get(other.path.len()..).unwrap_or_default();
+        paths.insert(ErasedPath { source: other.id, path: inside.strip_prefix(b"/").unwrap_or(inside).to_vec() });
+    }
+    if paths.is_empty() || cx.read_zone(|zone| Ok(preview(zone, &paths)?))?.files == 0 {
+        return Ok(());
+    }
+    Err(two_histories(&show_path(&moved.path), &show_path(&state.full_name(moved))))
 }
 
 fn check(cx: &OpContext, state: &State, moved: &Source) -> Result<(), Failure> {
     let path = show_path(&moved.path);
     let refuse = |what| as_conflict(Failure::new(table::CHANGE_REFUSED, what));
     if let Some(other) = state.occupant_of(moved) {
-        return Err(refuse(t!("{path} already has backups of its own, and two histories cannot be joined"))
-            .help(t!("to delete those backups first: zoneward erase {}", typed(&show_path(&state.full_name(other))))));
+        return Err(two_histories(&path, &show_path(&state.full_name(other))));
     }
     if state.sources.get(&moved.id).is_some_and(|old| old.path == moved.path) {
         return Err(refuse(t!("the source is already at {path}")));

@@ -13,7 +13,7 @@ use zoneward_model::commands::LEVEL;
 use zoneward_model::records::{MemberState, State};
 use zoneward_sectors::ids::NodeId;
 
-use crate::errors::Failure;
+use crate::errors::{Failure, as_conflict, table};
 use crate::{OpContext, OpOutcome};
 
 /// How often a node that has not reported its feature level is asked, and the pause in between.
@@ -36,6 +36,16 @@ pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
         cx.propose(state.upgrade(LEVEL))?;
     }
     Ok(OpOutcome::with_warnings(cx.state().feature_level(), Vec::new()))
+}
+
+/// Refuses a change that nodes of the previous release could not apply.
+pub(crate) fn require_level(state: &State) -> Result<(), Failure> {
+    if state.feature_level() >= LEVEL {
+        return Ok(());
+    }
+    let failure = Failure::new(table::CHANGE_REFUSED, t!("this needs feature level {LEVEL}"));
+    Err(as_conflict(failure)
+        .help("the zone reaches that level once all nodes run this release. zoneward status lists those that do not"))
 }
 
 /// Why the zone cannot rise to a level, as advice. `ask` gets the last report of each node, or `None` without a daemon.

@@ -25,7 +25,9 @@ use std::sync::Arc;
 
 use zoneward_base::message::Text;
 use zoneward_consensus::store::Store;
+use zoneward_model::commands::Command;
 use zoneward_model::records::State;
+use zoneward_model::retention::erasure::ErasureStep;
 use zoneward_restore::moment::ZoneAtTime;
 use zoneward_restore::recover::{FoundState, StaleStateReason, find, pending, take_over, zones_on};
 use zoneward_sectors::ids::{Digest, NodeId};
@@ -259,6 +261,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     for line in &channels {
         person.say(line);
     }
+    cancel_erasures(&state, person)?;
     // If this fails, the people stay on the pending recovery list.
     if let Err(failure) = pending::take_own_people(dir, &owner, person) {
         person.report_failure(&failure);
@@ -283,6 +286,19 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
         person.say(&STOP_OLD_NODES.into());
     }
     Ok(RecoveredStateDir { owner: Some(owner.into()), doubt })
+}
+
+/// Cancels the erasures that were in their grace period. The recovered state may be older than an `erase --undo`.
+fn cancel_erasures(state: &State, person: &dyn RecoveryUi) -> Result<(), Failure> {
+    for erasure in state.erasures().iter().filter(|erasure| erasure.can_be_cancelled(state)) {
+        person.open()?.propose(Command::Erase { step: ErasureStep::Cancel { id: erasure.order.id } })?;
+        person.warn(&t!(
+            "the recovery has cancelled the erasure of {}, which was in its grace period. New backups still leave it \
+             out. To erase it, run zoneward erase again",
+            Text::join(erasure.order.names.iter(), ", ")
+        ));
+    }
+    Ok(())
 }
 
 /// Refuses `--as` for a resumed recovery that began as another node.

@@ -41,6 +41,7 @@ pub(crate) fn adopt_for(g: &GlobalArgs, command: &CliCommand) -> Result<(), Fail
         CliCommand::Find(_) | CliCommand::Restore(_) | CliCommand::Node(NodeCommand::Replace { .. }) => true,
         CliCommand::Mirror(c) => matches!(c, MirrorCommand::Takeover { .. }),
         CliCommand::Prune(a) => a.apply,
+        CliCommand::Erase(a) => a.apply || a.undo,
         CliCommand::Source(SourceCommand::Set { settings: a, .. }) => a.shared || !a.node.is_empty(),
         CliCommand::Target(c) => {
             matches!(c, TargetCommand::Evacuate { undo: false, .. } | TargetCommand::Remove { .. })
@@ -112,7 +113,9 @@ pub(crate) fn changes_the_zone(command: &CliCommand) -> bool {
             !matches!(c, StoreCommand::Ls | StoreCommand::Bucket(BucketCommand::Key { renew: false, .. }))
         }
         CliCommand::Token(c) => matches!(c, TokenCommand::Create { .. } | TokenCommand::Revoke { .. }),
-        CliCommand::Source(c) => !matches!(c, SourceCommand::Ls | SourceCommand::Allow { .. }),
+        CliCommand::Source(c) => {
+            !matches!(c, SourceCommand::Ls | SourceCommand::History { .. } | SourceCommand::Allow { .. })
+        }
         CliCommand::Key(c) => {
             !matches!(c, KeyCommand::ShowRecovery { same_words: true, .. } | KeyCommand::Seal | KeyCommand::Unseal)
         }

@@ -78,6 +78,9 @@ fn tell(out: Out, state: &State, plan: &ErasurePlan, is_applied: bool) {
         bytes(preview.bytes),
         plural(preview.checkpoints, "checkpoint", "checkpoints")
     ));
+    for name in &plan.names {
+        out.say(Text::plain(format!("  {name}")));
+    }
     for name in &whole {
         out.say(t!("the source {name} is removed, with all its versions"));
     }

@@ -1,6 +1,8 @@
 //! `erase`, and a prune that leaves no waste.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
@@ -283,4 +285,77 @@ fn a_prune_without_waste_leaves_no_small_deleted_file_and_then_has_nothing_to_do
     assert_eq!(places(&b), [""; 0]);
     assert_eq!(b.json(&["prune", "--max-waste", "0"])["rewritten_sectors"], 0);
     b.restores("out", &[]);
+}
+
+#[test]
+fn a_recovery_never_carries_out_an_erasure_that_was_undone() {
+    let b = Bench::with_zone();
+    with_secret(&b);
+    b.expect(0, &erase(&ERASED[..1], &["--apply"]));
+    b.expect(0, &["backup"]);
+    exits(0, Command::new("cp").args(["-a", &b.arg("target"), &b.arg("unplugged")]));
+    b.expect(0, &["erase", "--undo"]);
+    crate::support::until("the undo is on the target", || {
+        (tree(&b.path("target")) != tree(&b.path("unplugged"))).then_some(())
+    });
+    let in_home = |home: &str, args: &[&str]| {
+        let mut command = b.command(args);
+        exits(0, command.env("ZONEWARD_PASSPHRASE", b.words()).env("ZONEWARD_HOME", b.path(home)))
+    };
+    let said = in_home("home", &["recover", "--target", &b.arg("unplugged"), "--state-only"]);
+    assert!(said.contains("has cancelled the erasure of"), "{said}");
+    assert!(in_home("home", &["erase", "--status"]).contains("nothing has been erased"));
+}
+
+#[test]
+fn a_source_that_comes_to_contain_an_erased_path_excludes_it_until_the_erasure_is_undone() {
+    let b = Bench::with_zone();
+    b.write("old/secret", CONTENT);
+    b.write("old/folder/secret", CONTENT);
+    b.write("old/letter", "letter");
+    b.write("src/outer/photo", "photo");
+    b.expect(0, &["backup", "old", "src/outer"]);
+    b.expect(0, &["erase", "old/secret", "old/folder", "--apply"]);
+    b.says(4, &["source", "add", "old/folder"], "is being erased");
+    fs::rename(b.path("old"), b.path("src/outer/new")).unwrap();
+    b.expect(0, &["source", "move", "old", "src/outer/new"]);
+    b.expect(0, &["source", "add", "src"]);
+    let excludes = || {
+        let sources = b.json(&["source", "ls"])["sources"].as_array().unwrap().clone();
+        Vec::from_iter(sources.iter().map(|source| source["excludes"].as_array().unwrap().len()))
+    };
+    assert_eq!(excludes(), [2, 2, 2]);
+    b.expect(0, &["backup"]);
+    b.expect(1, &["cat", "2", &b.arg("src/outer/new/secret")]);
+    b.expect(0, &["erase", "src/outer/new/secret", "--undo"]);
+    assert_eq!(excludes(), [0, 0, 0]);
+}
+
+#[test]
+fn the_logs_of_an_erased_database_are_not_backed_up_in_its_place() {
+    let b = Bench::with_zone();
+    b.write("src/letter", "letter");
+    let db = rusqlite::Connection::open(b.path("src/app.db")).unwrap();
+    db.execute_batch(&format!("pragma journal_mode=wal; create table t(a); insert into t values('{CONTENT}')"))
+        .unwrap();
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["erase", "src/app.db", "--apply", "--now"]);
+    b.expect(0, &["backup"]);
+    assert!(b.path("src/app.db-wal").exists());
+    b.expect(1, &["cat", "latest", &b.arg("src/app.db-wal")]);
+}
+
+#[test]
+fn erasing_a_name_that_is_not_text_excludes_no_other() {
+    let b = Bench::with_zone();
+    b.write("src/letter", "letter");
+    let [secret, other] = [b"src/\xc3\xdc", b"src/\xc2\xdb"].map(|name| b.path("").join(OsStr::from_bytes(name)));
+    fs::write(&secret, CONTENT).unwrap();
+    fs::write(other, "thesis").unwrap();
+    b.expect(0, &["backup", "src"]);
+    exits(4, b.command(&["erase", "--apply", "--now"]).arg(&secret));
+    fs::remove_file(&secret).unwrap();
+    exits(0, b.command(&["erase", "--apply", "--now"]).arg(&secret));
+    assert_eq!(b.json(&["backup"])["sources"][0]["files"], 2);
+    assert_eq!(markers::places(|args| b.run(args), &[&b.path("target")], &[&b.path("zone")]), [""; 0]);
 }

@@ -162,3 +162,15 @@ fn a_moved_folder_keeps_its_versions_its_settings_and_its_restrictions() {
         (&json!(7), &json!(true))
     );
 }
+
+#[test]
+fn a_source_cannot_move_over_files_that_an_outer_source_has_backed_up() {
+    let b = Bench::with_zone();
+    b.write("src/docs/a", "of the outer source");
+    b.write("other/a", "of the moved source");
+    b.expect(0, &["backup", "src", "other"]);
+    fs::remove_dir_all(b.path("src/docs")).unwrap();
+    fs::rename(b.path("other"), b.path("src/docs")).unwrap();
+    b.says(4, &["source", "move", "other", "src/docs"], "two histories cannot be joined");
+    b.says(0, &["cat", "1", &b.arg("src/docs/a")], "of the outer source");
+}
