@@ -3,19 +3,21 @@
 mod differences;
 #[cfg(any(test, feature = "stories"))]
 mod random;
+mod versions;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 pub use differences::rebuilds;
 #[cfg(any(test, feature = "stories"))]
 pub use random::any_story;
+pub use versions::*;
 use zoneward_base::crypto::{Secret32, Signer, SigningKey, sha256};
 use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
 
 use crate::commands::Command;
-use crate::commands::apply::{CommandOutcome, apply};
+use crate::commands::apply::{CommandOutcome, Refusal, apply};
 use crate::commands::owner_approval::{OwnerAction, OwnerApproval};
 use crate::health::audits::{AuditPolicy, AuditResult, AuditedCopy};
 use crate::health::quotas::{Price, PriceUnit, TargetTerms};

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use zoneward_base::message::Text;
 
 use super::*;
+use crate::retention::retention_policy::SourceRetention;
 
 /// Any command with few different ids. Most are refused; some refer to the same records.
 fn any_command() -> impl Strategy<Value = Command> {
@@ -48,6 +49,12 @@ fn any_command() -> impl Strategy<Value = Command> {
             .prop_map(|(c, s, old, new)| rebase(c, s, &old, &new)),
         2 => n().prop_map(|c| Command::Forget { checkpoints: vec![checkpoint(c)], now: false, owner: None }),
         1 => n().prop_map(|c| Command::Remember { checkpoints: vec![checkpoint(c)] }),
+        2 => (n(), n()).prop_map(|(s, c)| forget_versions(&[version(s, c)])),
+        1 => (n(), n()).prop_map(|(s, c)| Command::RememberVersions { versions: vec![version(s, c)] }),
+        1 => (n(), prop_oneof![Just(SourceRetention::Inherit), Just(SourceRetention::KeepAll)])
+            .prop_map(|(s, retention)| Command::SetSourceRetention { source: source(s), retention }),
+        1 => (n(), "/?[0-3]")
+            .prop_map(|(s, path)| Command::RenameSource { source: source(s), path: path.into(), excludes: Vec::new() }),
         1 => (n(), "[a,]?").prop_map(|(c, t)| Command::SetTags { checkpoint: checkpoint(c), tags: [t].into() }),
         2 => (0u64..2_000_000_000).prop_map(|credit_ms| Command::Credit { credit_ms }),
         4 => (n(), n(), n(), any::<bool>()).prop_map(|(l, c, s, full)| open_layer(l, c, s, full)),

@@ -34,6 +34,28 @@ fn the_list_of_changes_survives_the_store() {
     assert_eq!(loader.finish().unwrap().changes, state.changes);
 }
 
+#[test]
+fn marks_of_versions_their_deletion_and_an_erasure_survive_the_store() {
+    let state = s::two_histories();
+    let mut commands = vec![
+        s::forget_versions(&[s::version(1, 1), s::version(2, 4)]),
+        s::erase_by(&state, &s::owner(), s::erasure_order(s::erasure(1), s::source(1), "a", false)),
+        Command::Credit { credit_ms: 7 * DAY },
+    ];
+    commands.extend(s::backup(11, CheckpointKind::Full, 1, true));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("zone.redb");
+    let mut store = Store::seed(&path, state, s::node()).unwrap();
+    for command in commands {
+        store.propose(NOW, s::node(), command).unwrap();
+        let expected = store.state().clone();
+        drop(store);
+        store = Store::open(&path).unwrap();
+        assert_eq!(*store.state(), expected);
+    }
+    assert!(store.state().task_at(s::version(2, 5)).is_none());
+}
+
 /// Calls `f` with each number of a document whose name ends in `_ms`.
 fn each_time(v: &mut Value, f: &mut dyn FnMut(&str, &mut u64)) {
     match v {

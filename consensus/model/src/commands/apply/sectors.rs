@@ -310,6 +310,7 @@ pub fn abandon_copy(change: &mut StateChange<'_>, copy: CopyId) -> ApplyResult {
             record.sealed_dek.clear();
         }
         CopyState::Abandoned => {
+            super::retention::erasure::before_removal(change, &[copy]);
             change.state.copies.remove(&copy);
         }
         _ => return Err(Refusal::State("the copy")),

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use zoneward_base::ids::SourceId;
+
 use super::Forgery;
 use crate::commands::owner_approval::{OwnerAction, UsedApproval};
 use crate::planted::{Bug, planted};
@@ -44,7 +46,8 @@ pub fn keeps_history(known: &State, new: &State, credit_max_ms: Option<u64>) -> 
     }
     let most_ms = if planted(Bug::SnapshotTimeBelieved) { u64::MAX } else { credit_max_ms.unwrap_or(u64::MAX) };
     let credit_ms = zone.credit_ms.min(most_ms).max(old.credit_ms);
-    let transition = Transition { known, new, act, grace_ms: u64::from(grace_s) * 1000, credit_ms };
+    let erased = erased_between(known, new, credit_ms);
+    let transition = Transition { known, new, act, grace_ms: u64::from(grace_s) * 1000, credit_ms, erased };
     transition.check_prunes()?;
     transition.check_excuses()?;
     transition.check_unreferenced()?;
@@ -69,6 +72,17 @@ fn proven_last_word<'a>(old: &ZoneRecord, zone: &'a ZoneRecord) -> Result<&'a Us
     if is_proven || planted(Bug::LastWordUnchecked) { Ok(word) } else { Err(Forgery::Word) }
 }
 
+/// The sources that an erasure can have taken out of the checkpoints between two states.
+fn erased_between(known: &State, new: &State, credit_ms: u64) -> BTreeSet<SourceId> {
+    let mut sources = BTreeSet::new();
+    for erasure in new.erasures().iter().filter(|erasure| erasure.due_credit_ms <= credit_ms) {
+        if known.erasure(erasure.order.id).is_none_or(|old| old.verified_ms.is_none()) {
+            sources.extend(erasure.order.whole_sources());
+        }
+    }
+    sources
+}
+
 /// The step from the known state to the new one.
 struct Transition<'a> {
     known: &'a State,
@@ -79,6 +93,8 @@ struct Transition<'a> {
     grace_ms: u64,
     /// The new state's trusted time, as far as it is accepted.
     credit_ms: u64,
+    /// The sources that can have been erased in between.
+    erased: BTreeSet<SourceId>,
 }
 
 impl Transition<'_> {
@@ -129,17 +145,18 @@ impl Transition<'_> {
     /// A new erasure needs the owner's signature, and no grace period of one ends earlier than it can.
     fn check_erasures(&self) -> Result<(), Forgery> {
         for new in self.new.erasures() {
-            let is_valid = match self.known.erasure(new.order.id) {
-                Some(old) => old.order == new.order && old.due_credit_ms == new.due_credit_ms,
-                None => {
-                    let is_signed = matches!(
-                        (self.act, new.order.act()),
-                        (Some(OwnerAction::Erase { digest }), OwnerAction::Erase { digest: of_order }) if digest == of_order
-                    );
-                    is_signed && (new.order.now || new.due_credit_ms >= self.known.credit_ms() + self.grace_ms)
-                }
-            };
-            if !is_valid {
+            if let Some(old) = self.known.erasure(new.order.id)
+                && old.order == new.order
+                && old.due_credit_ms == new.due_credit_ms
+            {
+                continue;
+            }
+            let is_signed = matches!(
+                (self.act, new.order.act()),
+                (Some(OwnerAction::Erase { digest }), OwnerAction::Erase { digest: of_order }) if digest == of_order
+            );
+            let is_hastened = !new.order.now && new.due_credit_ms < self.known.credit_ms() + self.grace_ms;
+            if !is_signed || is_hastened {
                 return Err(Forgery::Word);
             }
         }
@@ -162,10 +179,8 @@ impl Transition<'_> {
 
     /// True if a known task can have left its checkpoint. The signature has only a hash of the versions that it names.
     fn can_have_left(&self, task: &Task) -> bool {
-        let due = self.new.erasures().iter().filter(|erasure| erasure.due_credit_ms <= self.credit_ms);
-        let is_erased = due.flat_map(|erasure| erasure.order.whole_sources()).any(|source| source == task.source);
         let is_signed = matches!(self.act, Some(OwnerAction::ForgetVersions { now: true, .. }));
-        is_erased || is_signed || self.can_be_over(task.forgotten)
+        self.erased.contains(&task.source) || is_signed || self.can_be_over(task.forgotten)
     }
 
     /// The checkpoints that the owner forgot without a grace period.
@@ -185,7 +200,11 @@ impl Transition<'_> {
             let was_complete = self.known.checkpoints.get(&checkpoint.id).is_some_and(Checkpoint::is_complete);
             !was_complete
         };
-        self.new.checkpoints.values().any(is_new_rewrite) || !self.dropped().is_empty()
+        // A prune's own checkpoint leaves with the last source that it holds, which must be a removed one.
+        let mut tasks = self.known.history().flat_map(|checkpoint| &checkpoint.tasks);
+        let can_prune_have_left = !self.erased.is_empty()
+            || tasks.any(|task| !self.new.sources.contains_key(&task.source) && self.can_have_left(task));
+        self.new.checkpoints.values().any(is_new_rewrite) || !self.dropped().is_empty() || can_prune_have_left
     }
 
     /// Each known checkpoint stays intact until its grace period can be over.
@@ -270,6 +289,12 @@ impl Transition<'_> {
         // These pins held all the time, whichever marks were removed meanwhile.
         let mut loosest = self.known.clone();
         loosest.checkpoints.retain(|id, _| self.new.checkpoints.contains_key(id));
+        let mut gone = BTreeSet::new();
+        for new in self.new.history() {
+            gone.extend(new.forgotten_sources.iter().map(|source| VersionRef { source: *source, checkpoint: new.id }));
+        }
+        gone.retain(|task| self.new.task_at(*task).is_none());
+        loosest.remove_tasks(&gone);
         for checkpoint in loosest.checkpoints.select_mut(Checkpoint::has_forgotten) {
             checkpoint.forgotten = None;
             for task in checkpoint.tasks.iter_mut().filter(|task| task.forgotten.is_some()) {
@@ -285,7 +310,7 @@ impl Transition<'_> {
             || newly_marked_tasks.iter().any(|task| task_pins.contains_key(task));
         let unmarked = self.new.history().filter(|c| c.forgotten.is_none());
         let stays = Vec::from_iter(unmarked.map(|c| c.without(|task| task.forgotten.is_some())));
-        // The marked share only falls after the last mark, unless a prune frees bytes of the others.
+        // The marked share only falls after the last mark, unless a prune or an erasure frees bytes of the others.
         let is_much = !self.is_rewritten() && much(self.new, &Vec::from_iter(stays.iter().map(Cow::as_ref))).is_some();
         if is_much || is_pinned { Err(Forgery::Limits) } else { Ok(()) }
     }

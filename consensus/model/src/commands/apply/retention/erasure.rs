@@ -156,3 +156,6 @@ pub(crate) fn reopen(change: &mut StateChange<'_>, source: SourceId, read_ms: u6
         }
     });
 }
+
+#[cfg(test)]
+mod tests;

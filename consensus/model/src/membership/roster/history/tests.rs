@@ -164,3 +164,125 @@ fn a_node_catches_up_from_any_moment_of_an_honest_zone() {
     }
     assert!(gone > 10, "only {gone} checkpoints left the zones");
 }
+
+fn two_histories() -> State {
+    let mut state = s::two_histories();
+    s::all_done(&mut state, &[s::set_owner_key(0)]);
+    let signed = by_owner(&state, &s::owner(), s::node(), None).unwrap();
+    s::all_done(&mut state, &[signed, Command::Credit { credit_ms: 10 * DAY_MS }]);
+    state
+}
+
+fn after(state: &State, commands: &[Command]) -> State {
+    let mut state = state.clone();
+    s::all_done(&mut state, commands);
+    state
+}
+
+/// Marks the versions of source 1 that these checkpoints read, whatever the rules say.
+fn with_marks(state: &State, numbers: &[u8], credit_ms: u64, now: bool) -> State {
+    let mut state = state.clone();
+    for holder in numbers.iter().flat_map(|n| [*n, n + 1]) {
+        let task = &mut state.checkpoints.get_mut(&s::checkpoint(holder)).unwrap().tasks[0];
+        task.forgotten = Some(Forgotten { at_ms: 0, credit_ms, now });
+    }
+    state
+}
+
+fn with_mass_change(mut state: State, n: u8) -> State {
+    let stats = &mut state.checkpoints.get_mut(&s::checkpoint(n)).unwrap().tasks[0].stats;
+    (stats.files, stats.changed_files) = (100, 100);
+    state
+}
+
+fn erase_source(state: &State, source: u8, now: bool) -> Vec<Command> {
+    let order = s::erasure_order(s::erasure(1), s::source(source), "", now);
+    vec![Command::RemoveSource { source: s::source(source) }, s::erase_by(state, &s::owner(), order)]
+}
+
+#[test]
+fn a_snapshot_forgets_versions_only_with_their_grace_period_and_within_the_limits() {
+    let known = two_histories();
+    let today_ms = known.credit_ms();
+    let mut dropped = known.clone();
+    dropped.remove_tasks(&[s::version(1, 3), s::version(1, 4)].into());
+    for (new, refused) in [
+        (dropped, Some(Forgery::Checkpoint(3))),
+        (with_marks(&known, &[3], today_ms - 1, false), Some(Forgery::Checkpoint(3))),
+        (with_marks(&known, &[3], today_ms, true), Some(Forgery::Checkpoint(3))),
+        (with_marks(&known, &[1, 3, 5], today_ms, false), None),
+        (with_marks(&known, &[1, 3, 5, 7], today_ms, false), Some(Forgery::Limits)),
+    ] {
+        assert_eq!(keeps_history(&known, &new, None).err(), refused);
+    }
+    let known = with_mass_change(known, 9);
+    assert_eq!(keeps_history(&known, &with_marks(&known, &[3], today_ms, false), None), Ok(()));
+    assert_eq!(keeps_history(&known, &with_marks(&known, &[5], today_ms, false), None), Err(Forgery::Limits));
+}
+
+#[test]
+fn a_version_may_be_gone_once_the_own_clock_allows_its_grace_period_to_be_over() {
+    let known = after(&two_histories(), &[s::forget_versions(&[s::version(1, 3)])]);
+    let known = after(&known, &[Command::Credit { credit_ms: 16 * DAY_MS }]);
+    let new = after(&known, &[Command::Credit { credit_ms: 17 * DAY_MS }]);
+    let new = after(&new, &s::backup(11, CheckpointKind::Full, 1, true));
+    assert_eq!(keeps_history(&known, &new, Some(17 * DAY_MS - 1)), Err(Forgery::Checkpoint(3)));
+    assert_eq!(keeps_history(&known, &new, Some(17 * DAY_MS)), Ok(()));
+}
+
+#[test]
+fn a_snapshot_neither_invents_nor_changes_nor_hastens_an_erasure() {
+    let known = two_histories();
+    let signed = after(&known, &erase_source(&known, 1, false));
+    assert_eq!(keeps_history(&known, &signed, None), Ok(()));
+    assert_eq!(keeps_history(&signed, &signed, None), Ok(()));
+
+    let mut invented = known.clone();
+    invented.zone.as_mut().unwrap().erasures = signed.erasures().to_vec();
+    assert_eq!(keeps_history(&known, &invented, None), Err(Forgery::Word));
+
+    let mut hastened = signed.clone();
+    hastened.zone.as_mut().unwrap().erasures[0].due_credit_ms -= 1;
+    let mut changed = signed.clone();
+    changed.zone.as_mut().unwrap().erasures[0].order = s::erasure_order(s::erasure(1), s::source(2), "", false);
+    let mut carried_out = signed.clone();
+    carried_out.remove_tasks(&[s::version(1, 3)].into());
+    for known in [&known, &signed] {
+        assert_eq!(keeps_history(known, &hastened, None), Err(Forgery::Word));
+        assert_eq!(keeps_history(known, &changed, None), Err(Forgery::Word));
+        assert_eq!(keeps_history(known, &carried_out, None), Err(Forgery::Checkpoint(3)));
+    }
+}
+
+#[test]
+fn an_erased_source_may_be_gone_and_raise_the_share_of_forgotten_bytes() {
+    let known = two_histories();
+    let marked = after(&known, &[s::forget_versions(&[1, 3, 5].map(|n| s::version(1, n)))]);
+    let mut new =
+        after(&marked, &[erase_source(&known, 2, true), s::backup(11, CheckpointKind::Full, 1, true)].concat());
+    assert!(new.versions(s::source(2)).is_empty());
+    assert_eq!(keeps_history(&known, &new, None), Ok(()));
+    new.remove_tasks(&[s::version(1, 7)].into());
+    assert_eq!(keeps_history(&known, &new, None), Err(Forgery::Checkpoint(7)), "it excuses no other source");
+}
+
+#[test]
+fn a_prune_may_have_left_with_the_only_source_that_it_held() {
+    let mut known = after(&two_histories(), &[Command::RemoveSource { source: s::source(1) }]);
+    s::all_done(&mut known, &s::backup(11, CheckpointKind::Full, 2, true));
+    let mut pruned = prune(&known, 12, 3, false);
+    pruned.insert(pruned.len() - 1, s::finish_task(12, 2));
+    let next = [vec![s::put_source(3, b"/srv", 0)], s::backup(13, CheckpointKind::Full, 3, true)].concat();
+    let new = after(&known, &[pruned, erase_source(&known, 2, true), next].concat());
+    assert!(!new.checkpoints.contains_key(&s::checkpoint(12)));
+    assert_eq!(keeps_history(&known, &new, None), Ok(()));
+}
+
+#[test]
+fn a_pin_ends_with_the_version_that_had_the_mass_change() {
+    let known = two_histories();
+    let known = with_marks(&with_mass_change(known.clone(), 7), &[7], known.credit_ms(), true);
+    let mut new = known.clone();
+    new.remove_tasks(&[s::version(1, 7), s::version(1, 8)].into());
+    assert_eq!(keeps_history(&known, &after(&new, &[s::forget_versions(&[s::version(1, 5)])]), None), Ok(()));
+}
