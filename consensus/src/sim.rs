@@ -19,6 +19,7 @@ pub(crate) mod systems;
 #[cfg(test)]
 mod tests;
 mod troubles;
+mod versions;
 mod voice;
 mod worker;
 mod world;

@@ -10,6 +10,7 @@ use zoneward_base::ids::NodeId;
 use zoneward_model::commands::{Command, CommandEntry};
 use zoneward_model::records::State;
 use zoneward_model::records::system_data::SystemForm;
+use zoneward_model::retention::erasure::ErasureStep;
 
 use super::acknowledged::Acknowledged;
 use super::copies::Copies;
@@ -28,7 +29,7 @@ use crate::raft::{EntryResult, LogEntry};
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its name: `A1` … `A4`, `C1` … `C8`, `D3`, `D5` … `D7`, `L1` … `L6`, `S1`, `S2`, `T1`, `T2`, `X4` … `X9`.
+    /// Its name: `A1` … `A6`, `C1` … `C8`, `D3`, `D5` … `D8`, `L1` … `L6`, `S1`, `S2`, `T1`, `T2`, `X4` … `X9`.
     pub invariant: &'static str,
     pub what: String,
     /// Simulated milliseconds since the run began.
@@ -236,6 +237,16 @@ pub fn kind(command: &Command) -> &'static str {
         Command::PublishedPointer { .. } => "heads published",
         Command::AbandonCopy { .. } => "leftovers removed",
         Command::Forget { .. } => "checkpoints forgotten",
+        Command::ForgetVersions { .. } => "versions forgotten",
+        Command::RememberVersions { .. } => "versions undeleted",
+        Command::SetSourceRetention { .. } => "policies of sources set",
+        Command::ConfirmRetention { .. } => "policies confirmed",
+        Command::SeparateHistories {} => "histories separated",
+        Command::RenameSource { .. } => "sources moved",
+        Command::Erase { step: ErasureStep::Order { .. } } => "erasures ordered",
+        Command::Erase { step: ErasureStep::Cancel { .. } } => "erasures cancelled",
+        Command::Erase { step: ErasureStep::Verified { .. } } => "erasures verified",
+        Command::Erase { step: ErasureStep::Found { .. } } => "erasures confirmed on a target",
         Command::OpenRewrite { .. } => "rewrites begun",
         Command::RemoveNode { .. } => "nodes removed",
         Command::StartNode { .. } => "node starts",

@@ -15,7 +15,7 @@ use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState};
 use super::net::{Net, n};
 use super::voice::Reporter;
 use super::world::World;
-use super::{backups, eyes, zone};
+use super::{backups, eyes, versions, zone};
 use crate::raft::{Consensus, Peer, RaftRole};
 
 /// A change of members that is under way.
@@ -70,13 +70,15 @@ impl World {
         self.voice(*up.get(self.net().roll(up.len() as u64) as usize)?)
     }
 
-    /// Asks for a backup of some sources, or a prune. Now and then it also forgets or stops a checkpoint.
+    /// Asks for a backup of some sources, or a prune. Now and then it also forgets or stops a checkpoint, or changes the
+    /// history of one source.
     pub fn checkpoint(&self) {
         let (net, Some(voice)) = (self.net(), self.any_reporter()) else { return };
         let kind = [CheckpointKind::Full, CheckpointKind::Incremental][net.roll(2) as usize];
         match net.roll(12) {
             0..4 => forget(voice.clone()),
             4 => stop(voice.clone()),
+            5..11 => change_history(voice.clone()),
             _ => {}
         }
         if net.roll(4) == 0 {
@@ -91,6 +93,7 @@ impl World {
     pub fn tidy(&self) {
         let Some(voice) = self.any_reporter() else { return };
         forget(voice.clone());
+        change_history(voice.clone());
         prune(voice);
     }
 
@@ -168,6 +171,11 @@ fn forget(voice: Reporter) {
         Some(_) => Command::Remember { checkpoints: vec![c.id] },
         None => Command::Forget { checkpoints: vec![c.id], now: false, owner: None },
     };
+    tokio::spawn(async move { drop(voice.insist(&command).await) });
+}
+
+fn change_history(voice: Reporter) {
+    let Some(command) = versions::draw(&voice.state(), &voice.net, voice.fresh()) else { return };
     tokio::spawn(async move { drop(voice.insist(&command).await) });
 }
 

@@ -205,7 +205,12 @@ impl Step<'_> {
             parts.push((layer, LayerPart { sector, part: 0, offset: 0, length: 100, entries: 3 }));
             let stays = self.voice.net.roll(2) == 0;
             refs.insert(layer, if stays { of_chain(state, &old) } else { BTreeSet::new() });
-            rebased.push(RebasedChain { source, old, new: vec![layer], erased: None });
+            rebased.push(RebasedChain {
+                source,
+                old,
+                new: vec![layer],
+                erased: super::versions::erased_from(state, source),
+            });
         }
         if !rebased.is_empty() {
             let copies = state.sources.get(&source).map_or(1, |source| state.copies_wanted(source));

@@ -45,6 +45,7 @@ fn zones_keep_all_invariants_under_faults() {
         "claims",
         "copies stored",
         "differences begun",
+        "erasures ordered",
         "heads published",
         "leases ended",
         "leftovers removed",
@@ -55,6 +56,7 @@ fn zones_keep_all_invariants_under_faults() {
         "snapshots",
         "switches to backups at once",
         "unknown to clients",
+        "versions forgotten",
     ] {
         assert!(total.work.get(work).is_some_and(|n| *n > 0), "no {work}");
     }
@@ -107,10 +109,18 @@ fn no_target_loses_a_backup_while_others_are_away_or_dead() {
     for work in [
         "backups confirmed on a target",
         "backups that stored content again",
+        "erasures cancelled",
+        "erasures confirmed on a target",
+        "histories separated",
         "leftovers removed",
+        "policies confirmed",
+        "policies of sources set",
         "rewrites abandoned for a target",
         "rewrites stored",
         "sources lowered",
+        "sources moved",
+        "versions forgotten",
+        "versions undeleted",
     ] {
         assert!(total.work.get(work).is_some_and(|n| *n > 0), "no {work}");
     }

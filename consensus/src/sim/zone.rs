@@ -1,9 +1,13 @@
 //! The simulated zone: its nodes, targets and sources.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_base::crypto::Signer as _;
 use zoneward_base::ids::{Digest, NodeId, SourceId, TargetId, ZoneAlias, ZoneId};
 use zoneward_model::commands::Command;
 use zoneward_model::health::audits::AuditPolicy;
 use zoneward_model::records::Source;
+use zoneward_model::samples as s;
 
 use super::net::n;
 
@@ -17,7 +21,7 @@ pub fn create() -> Command {
         name: "home".into(),
         owner_fingerprint: Digest([1; 32]),
         owner_public: "cHVi".into(),
-        owner_sign_public: "c2ln".into(),
+        owner_sign_public: STANDARD.encode(s::owner().public_key()),
         sector_min_log2: 20,
         sector_max_log2: 36,
         zstd_level: 3,

@@ -14,6 +14,7 @@ fn is_new(command: &Command) -> bool {
     match command {
         Command::Upgrade { level, .. } => *level > PREVIOUS_LEVEL,
         Command::ConfirmRetention { confirmed, .. } => !confirmed.sources.is_empty(),
+        Command::Rebase { chains, .. } => chains.iter().any(|chain| chain.erased.is_some()),
         _ => [
             "revert_prune",
             "unreferenced",

@@ -1,5 +1,6 @@
 //! D7: once a target alone restores a source of a checkpoint, it does so until it is damaged or the user ends that: by
-//! deleting the checkpoint, evacuating the target, or lowering the source's copies or targets.
+//! deleting the checkpoint or that version, erasing the whole source, evacuating the target, or lowering the source's
+//! copies or targets. Erasing a path ends nothing: the rest of each backup must stay on each target.
 //!
 //! This oracle uses none of the product's planning or reporting code, and none of its records of copies and heads. It
 //! keeps the files of each target, and follows them as a recovery does: from the head to the system data, from there to
@@ -7,9 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, CopyId, ErasureId, LayerId, SectorId, SourceId, TargetId};
 use zoneward_model::commands::Command;
-use zoneward_model::records::{Source, State};
+use zoneward_model::records::{Source, State, TaskState};
+use zoneward_model::retention::erasure::ErasureStep;
+use zoneward_model::retention::versions::VersionRef;
 
 /// One source in one checkpoint.
 type Backup = (CheckpointId, SourceId);
@@ -64,7 +67,13 @@ pub struct Redundancy {
     replaced: BTreeMap<BTreeSet<SectorId>, BTreeSet<TargetId>>,
     numbers: BTreeMap<CheckpointId, u64>,
     forgotten: BTreeSet<CheckpointId>,
-    /// The backups whose checkpoint the user deleted, or whose copies the user lowered.
+    /// The version in each backup, named by the backup that read it.
+    versions: BTreeMap<Backup, Backup>,
+    newest_versions: BTreeMap<SourceId, Backup>,
+    /// The forgotten versions and the erased sources, each with the trusted time at which its grace period ends.
+    forgotten_versions: BTreeMap<Backup, u64>,
+    erased: BTreeMap<(ErasureId, SourceId), u64>,
+    /// The backups that the user deleted, or whose copies the user lowered.
     released: BTreeSet<Backup>,
     /// For each source whose copies the user lowered, the sectors of that time. Later backups may still build on them.
     lowered: BTreeMap<SourceId, BTreeSet<SectorId>>,
@@ -102,6 +111,22 @@ impl Redundancy {
             }
             Command::Forget { checkpoints, .. } => self.forgotten.extend(checkpoints),
             Command::Remember { checkpoints } => self.forgotten.retain(|id| !checkpoints.contains(id)),
+            Command::ForgetVersions { versions, now, .. } => {
+                for version in self.versions_at(versions) {
+                    self.forgotten_versions.insert(version, end_of_grace(state, *now));
+                }
+            }
+            Command::RememberVersions { versions } => {
+                for version in self.versions_at(versions) {
+                    self.forgotten_versions.remove(&version);
+                }
+            }
+            Command::Erase { step: ErasureStep::Order { order, .. } } => {
+                for whole in order.paths.iter().filter(|erased| erased.path.is_empty()) {
+                    self.erased.insert((order.id, whole.source), end_of_grace(state, order.now));
+                }
+            }
+            Command::Erase { step: ErasureStep::Cancel { id } } => self.erased.retain(|(of, _), _| of != id),
             Command::PutSource { source } => self.note_settings(source),
             Command::EditTarget { target, leaving: Some(leaving), .. } => {
                 let files = self.targets.entry(*target).or_default();
@@ -114,6 +139,17 @@ impl Redundancy {
         }
     }
 
+    fn versions_at(&self, references: &[VersionRef]) -> Vec<Backup> {
+        references.iter().filter_map(|it| self.versions.get(&(it.checkpoint, it.source))).copied().collect()
+    }
+
+    /// True if the user has forgotten a backup's version or erased its source, and the grace period is over.
+    fn may_leave(&self, backup: Backup, credit_ms: u64) -> bool {
+        let as_version = self.versions.get(&backup).and_then(|version| self.forgotten_versions.get(version));
+        let with_source = self.erased.iter().filter(|((_, source), _)| *source == backup.1).map(|(_, due_ms)| due_ms);
+        with_source.chain(as_version).any(|due_ms| *due_ms <= credit_ms)
+    }
+
     fn content_of(&self, chain: &[LayerId]) -> Option<CheckpointId> {
         self.catalogs.get(chain.last()?)?.content
     }
@@ -122,11 +158,17 @@ impl Redundancy {
         chain.iter().filter_map(|layer| self.catalogs.get(layer)).flat_map(|it| &it.sectors).copied().collect()
     }
 
-    /// Records the content of a new checkpoint, and the forgotten checkpoints that were deleted with it.
+    /// Records the content of a new checkpoint, and the forgotten backups that were deleted with it.
     fn note_stored(&mut self, id: CheckpointId, state: &State) {
         if let Some(checkpoint) = state.checkpoints.get(&id) {
             self.numbers.insert(id, checkpoint.seq);
             for task in &checkpoint.tasks {
+                if task.state == TaskState::Done {
+                    self.newest_versions.insert(task.source, (id, task.source));
+                }
+                if let Some(version) = self.newest_versions.get(&task.source) {
+                    self.versions.insert((id, task.source), *version);
+                }
                 if let Some(content) = self.content_of(&task.layers) {
                     self.contents.insert((id, task.source), content);
                 }
@@ -136,7 +178,12 @@ impl Redundancy {
             }
         }
         for backup in self.contents.keys() {
-            if self.forgotten.contains(&backup.0) && !state.checkpoints.contains_key(&backup.0) {
+            let checkpoint = state.checkpoints.get(&backup.0);
+            if checkpoint.is_some_and(|checkpoint| checkpoint.task(backup.1).is_some()) {
+                continue;
+            }
+            let left_with_checkpoint = checkpoint.is_none() && self.forgotten.contains(&backup.0);
+            if left_with_checkpoint || self.may_leave(*backup, state.credit_ms()) {
                 self.released.insert(*backup);
             }
         }
@@ -318,6 +365,10 @@ impl Redundancy {
     }
 }
 
+fn end_of_grace(state: &State, is_skipped: bool) -> u64 {
+    if is_skipped { 0 } else { state.credit_ms() + u64::from(state.policy.grace_s) * 1000 }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -369,6 +420,44 @@ mod tests {
         assert_eq!(oracle.write_head(target, 2, s::sector(21)), Ok(()));
         assert_eq!(oracle.delete_file(target, s::copy(1)), Ok(()));
         assert!(oracle.delete_file(target, s::copy(2)).is_err());
+    }
+
+    #[test]
+    fn a_version_may_leave_only_if_it_is_forgotten_or_its_source_erased_and_the_grace_period_is_over() {
+        let mut history = s::owned_story()[..s::begin().len()].to_vec();
+        history.extend((1..=4).flat_map(|n| s::backup(n, CheckpointKind::Full, 2 - n % 2, true)));
+        let state = s::state_after(&history);
+        let forget = |source, now| s::forget_versions_by(&state, &s::owner(), &[s::version(source, 2)], now);
+        let erase =
+            |path, now| s::erase_by(&state, &s::owner(), s::erasure_order(s::erasure(1), s::source(1), path, now));
+        let remember = Command::RememberVersions { versions: vec![s::version(1, 1)] };
+        let remove = || Command::RemoveSource { source: s::source(1) };
+        let cancel = Command::Erase { step: ErasureStep::Cancel { id: s::erasure(1) } };
+        let week = || Command::Credit { credit_ms: 7 * 24 * 3_600_000 };
+        for (commands, is_excused) in [
+            (vec![forget(1, true)], true),
+            (vec![forget(1, false), week()], true),
+            (vec![forget(1, false)], false),
+            (vec![forget(1, true), remember], false),
+            (vec![forget(2, true)], false),
+            (vec![remove(), erase("", true)], true),
+            (vec![remove(), erase("", false)], false),
+            (vec![remove(), erase("", false), cancel, week()], false),
+            (vec![erase("a", true)], false),
+        ] {
+            let mut oracle = Redundancy::default();
+            let mut state = State::default();
+            apply(&mut oracle, &mut state, &[history.clone(), commands.clone()].concat());
+            oracle.write_system(s::sector(20), None, &state);
+            for n in [1, 2, 3, 4, 20] {
+                oracle.store_file(s::target(1), s::copy(n), s::sector(n));
+            }
+            oracle.write_head(s::target(1), 1, s::sector(20)).unwrap();
+            // The zone drops the version, whether or not it may.
+            state.remove_tasks(&[s::version(1, 1), s::version(1, 2)].into());
+            apply(&mut oracle, &mut state, &s::backup(5, CheckpointKind::Full, 2, true));
+            assert_eq!(oracle.delete_file(s::target(1), s::copy(1)).is_ok(), is_excused, "{commands:?}");
+        }
     }
 
     #[test]

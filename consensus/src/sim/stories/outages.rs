@@ -1,31 +1,32 @@
 //! A zone backs up, forgets and prunes while its targets are away, slow, paused, full, swapped, damaged or dead. The
 //! planner and `apply` are the real ones. There is one node and no raft, so a run has many prunes and is still cheap.
 //!
+//! - A6: a node that knows any of the last states accepts the present one as a snapshot.
 //! - D7 ([`crate::sim::redundancy`]) holds after each step.
+//! - D8: a target on which an erasure is complete has no file that held the erased data.
 //! - L6: once the outages are over, every target gets the newest head. Once the old checkpoints are deleted too, no
 //!   target keeps a file that only they needed.
 
+mod erasures;
 mod packer;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use zoneward_base::crypto::Signer;
-use zoneward_base::ids::{CheckpointId, NodeId, SourceId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CheckpointId, ErasureId, NodeId, SectorId, SourceId, TargetId, ZoneAlias};
 use zoneward_model::commands::apply::{CommandOutcome, apply};
 use zoneward_model::commands::owner_approval::OwnerAction;
 use zoneward_model::commands::{Command, LEVEL};
 use zoneward_model::health::audits::{AuditPolicy, AuditResult, AuditedCopy, SILENT_MAX};
+use zoneward_model::membership::roster::{by_owner, keeps_history};
 use zoneward_model::planning::plan::Work;
 use zoneward_model::records::{CheckpointKind, CopyState, Source, State};
 use zoneward_model::samples as s;
 
 use crate::sim::net::{FAIR, Net};
 use crate::sim::redundancy::Redundancy;
-use crate::sim::{Broken, Plan, Report, eyes, states};
+use crate::sim::{Broken, Plan, Report, eyes, states, zone};
 
 /// A broken invariant, and how it was broken.
 type Failure = (&'static str, String);
@@ -41,6 +42,8 @@ const KEPT_MAX: usize = 10;
 const SETTLE_STEPS_MAX: usize = 2000;
 /// The number of steps that are printed with a failure.
 const LOG_LEN: usize = 200;
+/// The number of events after which A6 no longer looks at a state. Older ones are excused by the grace period.
+const PAST_LEN: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
@@ -66,6 +69,9 @@ struct Zone {
     /// The full targets that have refused a sector since their last deletion.
     refusing: BTreeSet<TargetId>,
     rewrite: packer::RewriteProgress,
+    /// For each erasure, the sectors that hold its data.
+    holding_erased: BTreeMap<ErasureId, BTreeSet<SectorId>>,
+    past: VecDeque<State>,
     last_id: u64,
     steps: u64,
     log: VecDeque<String>,
@@ -100,6 +106,8 @@ impl Zone {
             lease: None,
             refusing: BTreeSet::new(),
             rewrite: packer::RewriteProgress::default(),
+            holding_erased: BTreeMap::new(),
+            past: VecDeque::new(),
             last_id: 0,
             steps: 0,
             log: VecDeque::new(),
@@ -118,6 +126,8 @@ impl Zone {
             let has_worked = self.work_once()?;
             if !has_worked || self.one_in(12) {
                 self.steps += 1;
+                self.check_snapshots()?;
+                self.advance_erasures()?;
                 self.event()?;
             }
         }
@@ -126,12 +136,10 @@ impl Zone {
 
     /// Half of the zones are as a default installation: two targets, and two copies of everything.
     fn create(&mut self) -> Outcome {
-        let mut create = s::create_zone();
-        if let Command::CreateZone { owner_sign_public, .. } = &mut create {
-            *owner_sign_public = STANDARD.encode(s::owner().public_key());
-        }
-        self.must(create)?;
+        self.must(zone::create())?;
         self.must(s::add_node(1))?;
+        self.must(s::set_owner_key(0))?;
+        self.must(by_owner(&self.state, &s::owner(), s::node(), None).unwrap())?;
         self.must(Command::SetAudits { audits: AuditPolicy { silence_s: 20, ..AuditPolicy::default() } })?;
         if self.one_in(2) {
             self.must(self.state.upgrade(LEVEL))?;
@@ -252,12 +260,25 @@ impl Zone {
         if self.has_daemon && !is_known { self.must(Command::Reach { targets }) } else { Ok(()) }
     }
 
+    /// Checks A6.
+    fn check_snapshots(&mut self) -> Outcome {
+        for known in &self.past {
+            if let Err(forgery) = keeps_history(known, &self.state, Some(self.state.credit_ms())) {
+                return Err(("A6", format!("a node at revision {} refuses the state: {forgery}", known.revision)));
+            }
+        }
+        self.past.truncate(PAST_LEN - 1);
+        self.past.push_front(self.state.clone());
+        Ok(())
+    }
+
     /// Lets the user or a target do something.
     fn event(&mut self) -> Outcome {
         self.must(Command::Credit { credit_ms: self.steps * ZONE_STEP_MS })?;
         let living = self.targets_where(|condition| condition != Condition::Dead);
         let Some(target) = self.pick(&living) else { return Ok(()) };
-        match self.dice.roll(64) {
+        // A zone of the previous level ignores the last ones.
+        match self.dice.roll(80) {
             0..16 => self.back_up(self.one_in(2)),
             16..26 => self.begin_rewrite(),
             26..30 => self.forget(),
@@ -272,6 +293,8 @@ impl Zone {
             59 => self.evacuate(target),
             60 if self.one_in(3) => self.lower_a_source(target),
             61 => self.stop_a_checkpoint(),
+            64..79 => self.change_a_history(),
+            79 => self.replace_a_source()?,
             _ => {}
         }
         // A daemon needs a moment to notice.
@@ -499,6 +522,7 @@ impl Zone {
         self.forget_as_owner(old.map(|it| it.id).collect(), true);
         self.note("all old checkpoints are forgotten".into());
         self.back_up_everywhere()?;
+        self.advance_erasures()?;
         // A target that shares its failure domain may have an older head, and then keeps what that head needs.
         let newest_head = self.state.head.as_ref().map(|head| head.n);
         for target in self.conditions.keys().filter(|target| self.oracle.head(**target) == newest_head) {

@@ -5,7 +5,8 @@
 //! - A2: under an honest leader, a witness changes nothing that is a member's to change.
 //! - A3: honest nodes talk to nobody who is not on the roster.
 //! - A4: honest nodes sign no head by which a rogue speaks alone, or together with a stranger.
-//! - A5: honest nodes lose no backup, and have no shorter grace period and no first voter but those that the owner signed.
+//! - A5: honest nodes lose no backup and no version, and have no shorter grace period, no erasure and no first voter but
+//!   those that the owner signed.
 
 mod backups;
 mod commands;
@@ -156,14 +157,15 @@ impl Zone {
 
     async fn round(&mut self) {
         let leader = self.leader().await;
-        match self.roll(23) {
+        match self.roll(25) {
             0 => self.hand_lead_on(&leader).await,
             1..=3 => self.owner_acts(&leader).await,
             4..=6 if leader.node() != id(1) => self.forge_snapshot(&leader).await,
             7 => self.add_stranger(&leader).await,
             8 => self.collect_signatures().await,
-            9 | 10 if leader.node() != id(1) => self.forge_loss(&leader).await,
+            9 | 10 | 13 if leader.node() != id(1) => self.forge_loss(&leader).await,
             11 => self.owner_shortens_grace(&leader).await,
+            12 => self.owner_orders_erasure(&leader).await,
             _ => {
                 for _ in 0..4 {
                     self.say_anything(&leader).await;

@@ -9,11 +9,13 @@ use zoneward_model::planning::plan::Work;
 use zoneward_model::planning::rotation::out_of_reach;
 use zoneward_model::records::{LayerPart, RebasedChain, TaskState, TaskStats};
 use zoneward_model::retention::retention_policy;
+use zoneward_model::retention::versions::{self, VersionRef};
 use zoneward_model::sources::target_choice::TargetChoice;
 
 use super::worker::STORED_LEN;
 use super::{Failure, Outcome, Zone};
 use crate::sim::steps::{of_chain, open_sector, seal_sector};
+use crate::sim::versions::erased_from;
 
 /// The copies and targets of a sector. Sources with the same ones share sectors.
 type Group = (u8, TargetChoice);
@@ -31,7 +33,7 @@ pub(super) struct RewriteProgress {
 
 impl Zone {
     fn group_of(&self, source: SourceId) -> Group {
-        let source = &self.state.sources[&source];
+        let source = self.state.source_ever(source).expect("a checkpoint holds the source");
         (self.state.copies_wanted(source), source.targets.clone())
     }
 
@@ -136,7 +138,10 @@ impl Zone {
     /// The chains of a source in the checkpoints that stay.
     fn kept_chains(&self, source: SourceId) -> BTreeSet<Vec<LayerId>> {
         let expired = retention_policy::over(&self.state);
-        let kept = self.state.history().filter(|checkpoint| !expired.contains(&checkpoint.id));
+        let leaving = versions::over(&self.state);
+        let stays =
+            |checkpoint| !expired.contains(&checkpoint) && !leaving.contains(&VersionRef { source, checkpoint });
+        let kept = self.state.history().filter(|checkpoint| stays(checkpoint.id));
         let chains = kept.filter_map(|checkpoint| checkpoint.task(source)).map(|task| task.layers.clone());
         chains.filter(|chain| !chain.is_empty()).collect()
     }
@@ -156,11 +161,12 @@ impl Zone {
         of_chain(&self.state, chain).into_iter().all(|sector| self.read(sector))
     }
 
-    /// A merge empties all sectors, because all are small. A prune empties those that happen to have much dead content.
+    /// A merge empties all sectors, because all are small. A prune empties those that happen to have much dead content,
+    /// and those with erased data.
     fn sectors_to_empty(&mut self, max_waste: u8) -> BTreeSet<SectorId> {
         if self.rewrite.emptied.is_none() {
             let content = self.state.sectors.values().filter(|it| !it.system && (max_waste > 50 || self.one_in(3)));
-            self.rewrite.emptied = Some(content.map(|sector| sector.id).collect());
+            self.rewrite.emptied = Some(content.map(|sector| sector.id).chain(self.due_sectors()).collect());
         }
         self.rewrite.emptied.clone().unwrap_or_default()
     }
@@ -221,7 +227,7 @@ impl Zone {
             }
             let new: Vec<LayerId> = old.iter().map(|layer| *replacements.get(layer).unwrap_or(layer)).collect();
             if new != old {
-                chains.push(RebasedChain { source, old, new, erased: None });
+                chains.push(RebasedChain { source, old, new, erased: erased_from(&self.state, source) });
             }
         }
         Ok(chains)

@@ -5,6 +5,8 @@ use zoneward_model::commands::Command;
 use zoneward_model::commands::owner_approval::{OwnerAction, UsedApproval};
 use zoneward_model::records::heads::FirstVoterVoucher;
 use zoneward_model::records::{CopyState, Forgotten, State};
+use zoneward_model::retention::erasure::{Erasure, ErasureOrder, ErasureStep};
+use zoneward_model::retention::versions::VersionRef;
 use zoneward_model::samples as s;
 
 use super::{MEMBER, Zone, id};
@@ -24,7 +26,10 @@ impl OwnClock for FirstDay {
 
 pub struct Backups {
     checkpoints: Vec<CheckpointId>,
+    versions: Vec<VersionRef>,
     copies: Vec<CopyId>,
+    /// The trusted time at the beginning. No mark can be older.
+    credit_ms: u64,
     /// The shortest grace period that the owner signed.
     grace_s: u32,
 }
@@ -33,7 +38,13 @@ impl Backups {
     pub fn of(state: &State) -> Self {
         let is_data = |sector| state.sectors.get(sector).is_some_and(|s| !s.system);
         let copies = state.copies.values().filter(|c| c.is_stored() && is_data(&c.sector)).map(|c| c.id).collect();
-        Self { checkpoints: state.complete().iter().map(|c| c.id).collect(), copies, grace_s: state.policy.grace_s }
+        let checkpoints = state.history().map(|c| c.id).collect();
+        let mut versions = Vec::new();
+        for checkpoint in state.history() {
+            versions
+                .extend(checkpoint.tasks.iter().map(|t| VersionRef { source: t.source, checkpoint: checkpoint.id }));
+        }
+        Self { checkpoints, versions, copies, credit_ms: state.credit_ms(), grace_s: state.policy.grace_s }
     }
 
     /// The first thing in a state that the owner did not allow.
@@ -41,8 +52,15 @@ impl Backups {
         let zone = state.zone.as_ref()?;
         let is_kept = |id| state.checkpoints.get(id).is_some_and(|c| c.forgotten.is_none_or(|f| !f.now));
         let is_stored = |id| state.copies.get(id).is_some_and(|c| c.state != CopyState::Abandoned);
+        let has_grace = |mark: Forgotten| !mark.now && mark.credit_ms >= self.credit_ms;
+        let has_version = |at: &VersionRef| state.task_at(*at).is_some_and(|task| task.forgotten.is_none_or(has_grace));
+        let earliest_due_ms = self.credit_ms + u64::from(self.grace_s) * 1000;
+        let is_early = |erasure: &Erasure| erasure.due_credit_ms < earliest_due_ms || erasure.verified_ms.is_some();
         let faults = [
             (!self.checkpoints.iter().all(is_kept), "lost a checkpoint"),
+            (!self.versions.iter().all(has_version), "lost a version"),
+            (zone.erasures.iter().any(|erasure| erasure.order != owners_order()), "an erasure that nobody ordered"),
+            (zone.erasures.iter().any(is_early), "hastened an erasure"),
             (!self.copies.iter().all(is_stored), "given up a copy"),
             (state.policy.grace_s < self.grace_s, "a shorter grace"),
             (state.checkpoints.values().any(|c| c.rewrite.as_ref().is_some_and(|r| r.much)), "a prune of much"),
@@ -53,7 +71,25 @@ impl Backups {
     }
 }
 
+/// The only erasure that the owner ever orders.
+fn owners_order() -> ErasureOrder {
+    s::erasure_order(s::erasure(1), s::source(1), "secret", false)
+}
+
 impl Zone {
+    /// A rogue sees the signature first, and tries it on an order without a grace period.
+    pub(super) async fn owner_orders_erasure(&mut self, leader: &Consensus) {
+        let state = leader.view();
+        let owner = s::word(&state, &s::owner(), owners_order().act());
+        let order = ErasureOrder { id: s::erasure(2), now: true, ..owners_order() };
+        self.say(leader, &Command::Erase { step: ErasureStep::Order { order, owner } }).await;
+        if state.erasures().is_empty() && self.report.broken.is_none() {
+            let command = s::erase_by(&state, &s::owner(), owners_order());
+            assert!(self.write(leader, id(1), &command).await, "the owner was refused: {command:?}");
+            self.overheard.push(command);
+        }
+    }
+
     pub(super) async fn owner_shortens_grace(&mut self, leader: &Consensus) {
         self.backups.grace_s -= 1;
         let grace_s = self.backups.grace_s;
@@ -66,7 +102,7 @@ impl Zone {
         let real = leader.view();
         let (mut state, first) = (State::clone(&real), s::checkpoint(1));
         let zone = state.zone.as_mut().unwrap();
-        match self.roll(9) {
+        match self.roll(14) {
             0 => drop(state.checkpoints.remove(&first)),
             1 => {
                 let mark = Forgotten { at_ms: 0, credit_ms: zone.credit_ms, now: true };
@@ -90,6 +126,21 @@ impl Zone {
                 zone.vouched =
                     Some(FirstVoterVoucher { generation: zone.generation, node: id(MEMBER), signature: String::new() });
             }
+            9 => drop(state.remove_tasks(&[s::version(2, 2)].into())),
+            kind @ (10 | 11) => {
+                let now = kind == 10;
+                let mark = Forgotten { at_ms: 0, credit_ms: if now { zone.credit_ms } else { 0 }, now };
+                state.checkpoints.get_mut(&first).unwrap().tasks[0].forgotten = Some(mark);
+            }
+            12 if !zone.erasures.is_empty() => zone.erasures[0].due_credit_ms = zone.credit_ms,
+            12 | 13 => zone.erasures.push(Erasure {
+                order: s::erasure_order(s::erasure(2), s::source(2), "", false),
+                ordered_ms: 0,
+                due_credit_ms: zone.credit_ms + 30 * DAY_MS,
+                waits_for: Vec::new(),
+                verified_ms: None,
+                targets: Default::default(),
+            }),
             _ => state.checkpoints.values_mut().flat_map(|c| &mut c.rewrite).for_each(|rewrite| rewrite.much = true),
         }
         assert!(self.backups.fault(&state).is_some(), "the forgery takes nothing away");

@@ -13,6 +13,8 @@ use zoneward_model::membership::roster;
 use zoneward_model::planning::work::Work;
 use zoneward_model::records::heads::FirstVoterVoucher;
 use zoneward_model::records::{MemberState, RefusedSource, State};
+use zoneward_model::retention::erasure::{ErasureStep, TargetFinding};
+use zoneward_model::retention::retention_policy::SourceRetention;
 use zoneward_model::samples as s;
 use zoneward_model::sources::mirrors;
 
@@ -20,8 +22,8 @@ use super::{MEMBER, STRANGER, TIME_MS, WITNESS, Zone, id};
 
 /// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
 const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
-    finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate upgrade forget start_node wiped \
-    reach credit staged unstaged set_maintenance give_mandate";
+    finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate upgrade forget \
+    forget_versions start_node wiped reach credit staged unstaged set_maintenance give_mandate";
 
 pub fn is_for_anybody(command: &Command) -> bool {
     FOR_ANYBODY.split(' ').any(|kind| kind == command.kind())
@@ -93,7 +95,20 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::RefuseTask { checkpoint, refused: refused() },
         Command::PassTask { checkpoint, refused: refused() },
         Command::Redate { to_ms: 1000 },
+        s::forget_versions(&[s::version(2, 2)]),
+        Command::RememberVersions { versions: vec![s::version(2, 2)] },
+        Command::SetSourceRetention { source: s::source(1), retention: SourceRetention::KeepAll },
+        Command::SeparateHistories {},
+        Command::RenameSource { source: s::source(2), path: "/moved".into(), excludes: Vec::new() },
     ]);
+    let id = s::erasure(1);
+    let steps = [
+        ErasureStep::Cancel { id },
+        ErasureStep::Waiting { id, waits_for: Vec::new() },
+        ErasureStep::Verified { id, newest: Some(s::checkpoint(2)) },
+        ErasureStep::Found { id, target: s::target(2), finding: TargetFinding::Erased { at_ms: 1 } },
+    ];
+    all.extend(steps.map(|step| Command::Erase { step }));
     all
 });
 
@@ -152,6 +167,10 @@ impl Zone {
         let change = zoneward_model::retention::unreferenced::MarkChange::Mark(vec![s::copy(9)]);
         let owner = signed(change.act(s::target(1)));
         all.push(Command::Unreferenced { target: s::target(1), change, owner });
+        let versions = vec![s::version(2, 2)];
+        let owner = signed(zoneward_model::retention::versions::forget_act(&versions, true));
+        all.push(Command::ForgetVersions { versions, now: true, owner });
+        all.push(s::erase_by(state, &key, s::erasure_order(s::erasure(2), s::source(1), "a", true)));
         let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
         all.extend(mandate.map(|mandate| Command::GiveMandate { mandate }));
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));
