@@ -179,6 +179,16 @@ pub enum Op {
     Forget {
         checkpoints: Vec<String>,
     },
+    /// Erases a file from all backups. It is `ok` once the zone calls that complete on all targets.
+    Erase {
+        folder: String,
+        file: String,
+    },
+    /// Deletes the versions of a folder that its own policy does not keep: all but the `last` ones.
+    Expire {
+        folder: String,
+        last: usize,
+    },
     Restore {
         checkpoint: String,
     },

@@ -7,6 +7,7 @@ pub mod backups;
 mod changes;
 mod claims;
 pub mod costs;
+mod deleted;
 mod fire;
 mod healing;
 mod honesty;
@@ -24,11 +25,12 @@ mod tests;
 
 use crate::history::{History, Op, Outcome};
 
-pub const ALL: [Invariant; 16] = [
+pub const ALL: [Invariant; 17] = [
     changes::IT,
     reads::IT,
     removed::IT,
     backups::IT,
+    deleted::IT,
     moments::IT,
     kept::IT,
     safe::IT,

@@ -24,7 +24,8 @@ fn moments(kind: &str, on: &str, zone: &Zone) -> &'static [&'static str] {
 }
 
 /// Of ten seeds in a row, one has a mirror, and two upgrade from the last of `releases`, if there is one. Two kinds of
-/// fault come in turn, so that few seeds bring all. The third is drawn, and the fourth is a power cut.
+/// fault come in turn, so that few seeds bring all. The third is drawn, and the fourth is a power cut. Of the seeds
+/// without a mirror or an upgrade, every third also erases a file and gives one source its own policy.
 pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
     let dice = &mut Dice(seed);
     let upgrades = seed.is_multiple_of(5) && !releases.is_empty();
@@ -82,6 +83,14 @@ pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
         };
         schedule.steps.insert(dice.below(schedule.steps.len() + 1), step);
     }
+    if seed.is_multiple_of(3) && !upgrades && !mirror {
+        for kind in ["erase", "source-policy"] {
+            let on = DEVICES[dice.below(schedule.zone.devices)];
+            let step = Step { background: kind == "erase", optional: true, ..plain(kind, on) };
+            // A fault follows each.
+            schedule.steps.insert(dice.below(schedule.steps.len()), step);
+        }
+    }
     schedule
 }
 
@@ -104,5 +113,9 @@ mod tests {
             assert!(all.iter().any(|s| s.has(kind.name)), "{}", kind.name);
         }
         assert!(all.iter().any(|s| s.zone.release == "previous" && s.has("upgrade-by-cut")));
+        for kind in ["erase", "source-policy"] {
+            let with_kind = Vec::from_iter(all.iter().filter(|s| s.has(kind)));
+            assert!(!with_kind.is_empty() && with_kind.iter().all(|s| s.zone.release == "new"), "{kind}");
+        }
     }
 }

@@ -10,6 +10,7 @@ mod continuous;
 mod copies;
 mod damage;
 pub mod delay;
+mod deletion;
 mod disks;
 mod expect;
 mod failover;
@@ -69,6 +70,7 @@ pub fn kinds() -> impl Iterator<Item = &'static Kind> {
         store::KINDS,
         upgrade::KINDS,
         person::KINDS,
+        deletion::KINDS,
         expect::KINDS,
         continuous::KINDS,
         life::KINDS,

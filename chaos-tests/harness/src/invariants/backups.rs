@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::deleted::{erased_files, may_have_expired};
 use super::{Invariant, Violation, broken};
 use crate::history::{Folder, History, Op, Operation};
 
@@ -14,7 +15,10 @@ pub const IT: Invariant = Invariant {
 
 /// The checkpoints that were acknowledged, and that nobody tried to forget.
 pub fn owed(history: &History) -> BTreeSet<String> {
-    let backups = history.acknowledged().filter(|o| matches!(o.op, Op::Backup { .. }));
+    let backups = history.acknowledged().filter(|o| match o.op {
+        Op::Backup { folder } => !may_have_expired(history, folder, &o.answer.checkpoint, usize::MAX),
+        _ => false,
+    });
     let mut owed: BTreeSet<String> = backups.map(|o| o.answer.checkpoint.clone()).collect();
     for o in &history.operations {
         if let Op::Forget { checkpoints } = o.op {
@@ -32,7 +36,11 @@ fn check(history: &History) -> Result<(), Violation> {
         if let Some(earlier) = first.insert(checkpoint, restore) {
             let own = side_folder(history, checkpoint);
             let mut fixed = earlier.answer.folders.iter().filter(|(name, _)| own.is_none_or(|own| own == *name));
-            if fixed.any(|(name, files)| folders.get(name) != Some(files)) {
+            let differs = |(name, files): (&String, &Folder)| match folders.get(name) {
+                Some(later) => without_erased(history, name, later) != without_erased(history, name, files),
+                None => !may_have_expired(history, name, checkpoint, restore.end),
+            };
+            if fixed.any(differs) {
                 return broken(&[earlier.call, restore.call], format!("two restores of {checkpoint} differ"));
             }
         }
@@ -44,6 +52,7 @@ fn check(history: &History) -> Result<(), Violation> {
             let from = if backup.answer.resumed { 0 } else { backup.call };
             let wrong = match folders.get(folder) {
                 Some(files) => misfit(history, folder, files, from, backup.end),
+                None if may_have_expired(history, folder, checkpoint, restore.end) => None,
                 None => Some(format!("the folder of {folder} is missing")),
             };
             if let Some(what) = wrong {
@@ -55,6 +64,14 @@ fn check(history: &History) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+fn without_erased(history: &History, folder: &str, files: &Folder) -> Folder {
+    let mut rest = files.clone();
+    for file in erased_files(history, folder) {
+        rest.remove(file);
+    }
+    rest
 }
 
 /// The folder of a backup that was made without a majority. When the zone adopts that backup, it takes over the zone's
@@ -81,6 +98,9 @@ pub(super) fn misfit(history: &History, folder: &str, files: &Folder, from: usiz
             }
             versions.push(version.as_ref());
         }
+    }
+    for file in erased_files(history, folder) {
+        possible.entry(file).or_default().push(None);
     }
     let (file, _) = possible.iter().find(|(file, versions)| !versions.contains(&files.get(**file)))?;
     Some(match files.get(*file) {

@@ -82,12 +82,22 @@ prober {"op":"probe","target":"grey","backup":"expired","ms":77000} => {"outcome
 nas {"op":"restore-old","backup":"lost","ms":77000} => {"outcome":"refused","ms":77000}
 prober {"op":"probe","target":"grey","backup":"old","ms":77000} => {"bytes":4,"folders":{"mac":{"letter":"probed"}},"ms":77000}
 nas {"op":"restore-old","backup":"old","ms":77000} => {"bytes":5,"folders":{"mac":{"letter":"probed"}},"ms":77000}
+study {"op":"write","file":"secret","version":"leaked","ms":78000} => {"ms":78000}
+study {"op":"write","file":"plain","version":"kept","ms":78000} => {"ms":78000}
+study {"op":"backup","folder":"study","ms":78000} => {"checkpoint":"e1","ms":78000}
+study {"op":"restore","checkpoint":"e1","ms":78000} => {"folders":{"study":{"plain":"kept","secret":"leaked"}},"ms":78000}
+study {"op":"erase","folder":"study","file":"secret","ms":78000} => {"ms":78000}
+study {"op":"restore","checkpoint":"e1","ms":78000} => {"bytes":6,"folders":{"study":{"plain":"kept"}},"ms":78000}
+study {"op":"backup","folder":"study","ms":78000} => {"checkpoint":"e2","ms":78000}
+study {"op":"expire","folder":"study","last":1,"ms":78000} => {"ms":78000}
+study {"op":"restore","checkpoint":"e1","ms":78000} => {"ms":78000}
+study {"op":"restore","checkpoint":"e2","ms":78000} => {"bytes":7,"folders":{"study":{"plain":"kept"}},"ms":78000}
 MANY {"event":"night","day":400,"memory_bytes":50,"cpu_ms":10,"sent_bytes":30,"home_bytes":70,"ms":80000}
 MANY {"event":"night","day":900,"memory_bytes":999,"cpu_ms":999,"sent_bytes":999,"home_bytes":999,"ms":80000}
 MANY {"event":"night","day":3400,"memory_bytes":100,"cpu_ms":20,"sent_bytes":60,"home_bytes":140,"ms":80000}
  {"event":"aged","ms":80000}"#;
 
-const FORGERIES: [(&str, &str, &str); 52] = [
+const FORGERIES: [(&str, &str, &str); 58] = [
     ("changes", r#""from":3,"to":5"#, r#""from":0,"to":5"#),
     ("changes", r#""to":3} => {"outcome":"unknown""#, r#""to":3} => {"outcome":"refused""#),
     ("changes", r#""value":3"#, r#""value":77"#),
@@ -101,6 +111,12 @@ const FORGERIES: [(&str, &str, &str); 52] = [
     ("backups", r#""a":"right""#, ""),
     ("backups", r#""nas":{"a":"right"}"#, ""),
     ("backups", "do not know about this backup", ""),
+    ("backups", r#"6,"folders":{"study":{"plain":"kept""#, r#"6,"folders":{"study":{"#),
+    ("backups", r#""erase","folder":"study""#, r#""erase","folder":"other""#),
+    ("backups", r#"7,"folders":{"study":{"plain":"kept"}}"#, "7"),
+    ("backups", r#""last":1"#, r#""last":2"#),
+    ("backups", r#""expire","folder":"study""#, r#""expire","folder":"other""#),
+    ("deleted", r#"6,"folders":{"study":{"#, r#"6,"folders":{"study":{"secret":"leaked","#),
     ("fire", r#""bytes":1"#, r#""outcome":"refused""#),
     ("fire", r#"1,"folders":{"nas":{"a":"right""#, r#"1,"folders":{"nas":{"a":"old""#),
     ("moments", "29000", "31000"),
