@@ -172,7 +172,12 @@ fn versions_by_rules(
         return Err(no_policy());
     };
     if now {
-        versions.extend(unkept_in_grace(state, &policies).versions);
+        let waiting = unkept_in_grace(state, &policies);
+        let mut with_checkpoints = held_versions(state, Some(source), &waiting.checkpoints);
+        with_checkpoints.retain(|version| {
+            version.task.forgotten.is_none() && version.holders.iter().all(|it| waiting.checkpoints.contains(&it.id))
+        });
+        versions.extend(with_checkpoints.iter().map(Version::reference).chain(waiting.versions));
     }
     versions.retain(|version| version.source == source);
     Ok(versions)

@@ -174,3 +174,15 @@ fn a_source_cannot_move_over_files_that_an_outer_source_has_backed_up() {
     b.says(4, &["source", "move", "other", "src/docs"], "two histories cannot be joined");
     b.says(0, &["cat", "1", &b.arg("src/docs/a")], "of the outer source");
 }
+
+#[test]
+fn a_policy_for_one_source_ends_the_grace_period_of_versions_that_were_forgotten_with_their_checkpoint() {
+    let b = Bench::with_zone();
+    for n in 1..=3 {
+        b.write("src/note", format!("note {n}"));
+        b.expect(0, &["backup", "src"]);
+    }
+    b.expect(0, &["forget", "1", "--apply", "--owner"]);
+    let preview = b.json(&["forget", "--source", "src", "--keep-last", "2", "--now"]);
+    assert_eq!(losses(&preview), [("src".to_owned(), json!([1]))]);
+}
