@@ -19,7 +19,6 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import Request
 
@@ -67,13 +66,7 @@ def time_restic(zone: Zone, snapshots: int) -> None:
 def time_twice(zone: Zone, label: str, ask: Callable[[], object]) -> bool:
     shutil.rmtree(zone.work / "home" / "stats", ignore_errors=True)
     (zone.work / "home" / "seek-tables.json").unlink(missing_ok=True)
-    try:
-        first = seconds(ask)
-    except HTTPError as error:
-        if error.code != 404 or "history" not in label:
-            raise
-        print(f"{label:>40}  not in this build")
-        return True
+    first = seconds(ask)
     again = seconds(ask)
     print(f"{label:>40}  {first:7.2f} s first, {again:5.2f} s again", flush=True)
     return again < AGAIN_MAX_S
@@ -83,9 +76,8 @@ def time_zoneward(zone: Zone) -> bool:
     commands: dict[str, list[str | Path]] = {
         "stats": ["stats"],
         "stats PATH": ["stats", zone.source],
+        "source history PATH": ["source", "history", zone.source],
     }
-    if "history" in zone.run("source", "--help").split():
-        commands["source history PATH"] = ["source", "history", zone.source]
     within = [
         time_twice(zone, label, partial(zone.run, *words))
         for label, words in commands.items()

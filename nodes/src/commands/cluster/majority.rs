@@ -101,6 +101,7 @@ pub(crate) fn changes_the_zone(command: &CliCommand) -> bool {
         CliCommand::Backup(a) => !a.dry_run,
         CliCommand::Forget(a) => a.apply,
         CliCommand::Prune(a) => a.apply,
+        CliCommand::Erase(a) => a.apply || a.undo,
         CliCommand::Rollback(a) => a.apply && a.checkpoint.is_some(),
         CliCommand::Undo(a) => a.that_was_me,
         CliCommand::Undelete(_) | CliCommand::Tag(_) => true,

@@ -312,7 +312,7 @@ fn a_source_that_comes_to_contain_an_erased_path_excludes_it_until_the_erasure_i
     let b = Bench::with_zone();
     b.write("old/secret", CONTENT);
     b.write("old/folder/secret", CONTENT);
-    b.write("old/letter", "letter");
+    (1..6).for_each(|n| b.write(&format!("old/letter-{n}"), "letter"));
     b.write("src/outer/photo", "photo");
     b.expect(0, &["backup", "old", "src/outer"]);
     b.expect(0, &["erase", "old/secret", "old/folder", "--apply"]);

@@ -183,6 +183,6 @@ fn a_policy_for_one_source_ends_the_grace_period_of_versions_that_were_forgotten
         b.expect(0, &["backup", "src"]);
     }
     b.expect(0, &["forget", "1", "--apply", "--owner"]);
-    let preview = b.json(&["forget", "--source", "src", "--keep-last", "2", "--now"]);
-    assert_eq!(losses(&preview), [("src".to_owned(), json!([1]))]);
+    let done = b.json(&["forget", "--source", "src", "--keep-last", "2", "--apply", "--now"]);
+    assert_eq!(losses(&done), [("src".to_owned(), json!([1]))]);
 }
