@@ -299,7 +299,8 @@ pub fn cancel(cx: &OpContext, erasure: &Erasure) -> Result<OpOutcome<()>, Failur
     let still_erased = BTreeSet::from_iter(others.flat_map(|other| &other.order.paths).filter_map(pattern_of));
     let sources = order.sources();
     for mut source in state.sources_ever().cloned() {
-        let (id, before) = (source.id, source.excludes.len());
+        let id = source.id;
+        let before = source.excludes.len();
         for erased in &order.paths {
             let Some(holder) = state.source_ever(erased.source) else { continue };
             // The source may have moved since. One that the order does not name got its pattern later.
