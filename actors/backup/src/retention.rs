@@ -1,4 +1,4 @@
-//! Backups pile up, and the owner's retention policies say which to keep. This module applies them: [`judge`] gives each
+//! Backups pile up, and the owner's retention policies say which to keep. This module applies them: [`judge()`] gives each
 //! checkpoint and each version its reasons to stay, and one without any is due to be forgotten. Only [`apply`] changes
 //! anything.
 
