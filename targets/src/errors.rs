@@ -313,7 +313,7 @@ impl TargetError {
     }
 }
 
-/// Reads the reason of [`TargetError::ImportRefusal`]. It must be a constant, so it becomes a general one.
+/// Reads the reason of [`TargetError::Foreign`]. It must be a constant, so it becomes a general one.
 fn foreign_reason<'de, D: Deserializer<'de>>(from: D) -> Result<&'static str, D::Error> {
     String::deserialize(from).map(|_| "something that Zoneward did not create")
 }

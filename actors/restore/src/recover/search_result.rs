@@ -65,7 +65,7 @@ pub struct FoundState {
     pub head: Option<HeadPayload>,
     pub time_ms: u64,
     pub notes: Vec<SearchNote>,
-    /// The content for [`zoneward_zone::home::Home::notices`].
+    /// The content for [`zoneward_zone::home::files::NOTICES`].
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
     /// The node that sealed it, if nothing shows that a quorum of the zone's voters backs it.
     pub lone_signer: Option<String>,

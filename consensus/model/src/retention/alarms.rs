@@ -17,7 +17,7 @@ use crate::retention::retention_policy::{MassChange, PINNED_MS, sudden};
 /// The tag by which a person confirms that the changes in a checkpoint were their own.
 pub const THAT_WAS_ME: &str = "that-was-me";
 
-/// The feature level that [`AlarmFinding::TransferSample`] needs.
+/// The feature level that [`AlarmFinding::Moved`] needs.
 pub const MOVED_LEVEL: u32 = 6;
 
 /// The reason for an alarm, the weakest first.

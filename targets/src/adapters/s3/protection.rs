@@ -110,7 +110,7 @@ pub(super) async fn hidden_pieces(
     Ok(hidden)
 }
 
-/// One round, as [`crate::Target::protect`] describes it.
+/// One round, as [`crate::Versioning::protect`] describes it.
 pub(super) async fn protect(
     client: &S3Client,
     alias: ZoneAlias,
