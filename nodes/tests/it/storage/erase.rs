@@ -230,10 +230,10 @@ fn erasing_a_source_removes_it_and_all_its_versions() {
 fn an_erasure_waits_for_an_unplugged_disk_and_names_it() {
     let b = with_two_targets();
     with_secret(&b);
-    fs::rename(b.path("second"), b.path("drawer")).unwrap();
+    fs::rename(b.path("second"), b.path("away")).unwrap();
     b.says(3, &erase(&ERASED[..1], &["--apply", "--now"]), "target second");
     assert_eq!((&status(&b)["state"], target_states(&b)), (&json!("waiting"), vec!["holds".to_owned(); 2]));
-    fs::rename(b.path("drawer"), b.path("second")).unwrap();
+    fs::rename(b.path("away"), b.path("second")).unwrap();
     b.expect(0, &["backup"]);
     b.expect(0, &["erase", "--status"]);
     assert_eq!(places(&b), [""; 0]);
