@@ -5,6 +5,7 @@
 //! The link authenticates the caller. A handler that hands out secrets or targets also checks the caller's member
 //! state. Handlers run on the cluster's runtime, so work that waits for a target goes to a blocking thread.
 
+pub(crate) mod chunks;
 pub mod cosign;
 pub mod device_records;
 pub mod keyfile;
@@ -41,6 +42,7 @@ pub fn serve(node: &Arc<RunningNode>) {
     services.serve(kind::MANDATE, Arc::new(crate::calls::mandates::MandateHandler(Arc::downgrade(node))));
     services.serve(kind::PUT_BACK, Arc::new(crate::roles::restorer::put_back::PutBackHandler(Arc::downgrade(node))));
     services.serve(kind::DEVICE_RECORDS, Arc::new(device_records::RecordsHandler(Arc::downgrade(node))));
+    services.serve(kind::CHUNKS, Arc::new(chunks::ChunksHandler(Arc::downgrade(node))));
     services.serve(kind::SECRET, Arc::new(crate::calls::secrets::SecretHandler(Arc::downgrade(node))));
 }
 

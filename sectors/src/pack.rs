@@ -15,9 +15,12 @@
 //! sealed sectors stay valid, and the open one must be thrown away.
 
 mod backpressure;
+mod batch;
 mod chunks;
+mod comparison;
 mod cutter;
 mod disk;
+mod effort;
 mod feed;
 mod flags;
 mod image;
@@ -56,7 +59,7 @@ use zoneward_base::message::{Text, messages};
 use crate::catalog::{CatalogError, CatalogLine, SectorTable};
 use crate::dedup::blocks::BlockHasher;
 use crate::dedup::chunk::Chunker;
-use crate::dedup::index::ChunkIndex;
+use crate::dedup::index::{ChunkIndex, RemoteIndex};
 use crate::format::encryption::RecordKeys;
 use crate::format::header::Header;
 use crate::format::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriteError, SkippedHashing};
@@ -68,7 +71,7 @@ use crate::scan::database::DatabaseCopier;
 use crate::scan::diff::EntryChange;
 use crate::system::current_item::CurrentPath;
 use crate::system::priority::worker;
-use crate::tree::entry::{Meta, Stamp};
+use crate::tree::entry::{Extent, Meta, Stamp};
 
 /// Why packing stopped. Sealed sectors stay; the open one is to be thrown away.
 #[messages]
@@ -193,6 +196,10 @@ pub struct PackSettings {
     pub racy_after_coarse: Stamp,
     /// Files that changed since then may have dirty pages in the page cache.
     pub fresh_after: Stamp,
+    /// Files that were modified since then are likely to be modified again.
+    pub recent_after: Stamp,
+    /// Asked for the chunks that the local index lacks.
+    pub remote_index: Option<Arc<dyn RemoteIndex>>,
     /// The numbers of sectors with too few copies for this data. No new entry is deduplicated against them.
     pub meagre: HashSet<u32>,
     /// A sector cannot end inside a whole member, even if it is due. So a file that is longer than this becomes one
@@ -228,6 +235,8 @@ impl PackSettings {
             racy_after: never,
             racy_after_coarse: never,
             fresh_after: never,
+            recent_after: never,
+            remote_index: None,
             meagre: HashSet::new(),
             whole_len: u64::MAX,
             bounds: PackBounds::FORMAT,
@@ -249,6 +258,7 @@ impl PackSettings {
             racy_after: before(TICK_MS),
             racy_after_coarse: before(TICK_MS + COARSE_TICK_MS),
             fresh_after: before(recent_writes::waits_ms()),
+            recent_after: before(RECENT_MS),
             // With this bug, tests get the catalogs of releases before 0.5.0.
             forms: if crate::planted::is("NoForms") { ProfileMode::None } else { forms },
             ..Self::of_stored(threads, zstd_level)
@@ -333,6 +343,8 @@ pub struct PackReport {
 const TICK_MS: u64 = 30;
 /// The longest tick of a file system's own clock, milliseconds: that of FAT.
 const COARSE_TICK_MS: u64 = 2000;
+/// The time for which a modified file is expected to change again, milliseconds.
+const RECENT_MS: u64 = 90 * 24 * 3_600_000;
 /// Paths named in a report at most; all are counted.
 const REPORT_MAX: usize = 1000;
 
@@ -381,6 +393,9 @@ struct PackContext<'a> {
     hasher: BlockHasher,
     /// The folder of this source's block hashes.
     blocks: Option<PathBuf>,
+    /// Bytes of the subchunk lists of files that were not seen to change.
+    guessed_lists: AtomicU64,
+    idle: effort::IdleTime,
     progress: &'a PackProgress,
     buffers: Buffers,
     raws: Buffers,
@@ -396,6 +411,27 @@ struct PackContext<'a> {
     /// The longest file that may become a whole member now.
     whole_len: AtomicU64,
     moving: Option<ContentMove<'a>>,
+}
+
+impl PackContext<'_> {
+    /// The extent of a chunk that is stored already, in a sector with enough copies.
+    fn known(&self, fingerprint: &[u8; 32], len: usize) -> Option<Extent> {
+        let place = self.index.lookup(fingerprint, len as u64)?;
+        if self.settings.meagre.contains(&place.sector) {
+            return None;
+        }
+        let len = u64::from(place.len);
+        Some(Extent::Data { sector: place.sector, offset: place.offset, len, fingerprint: *fingerprint })
+    }
+
+    /// Asks the other nodes for these new chunks, and adds those that they have to the index. Returns whether there
+    /// were any.
+    fn ask_other_nodes(&self, fingerprints: impl Iterator<Item = [u8; 32]>) -> bool {
+        let Some(remote) = &self.settings.remote_index else { return false };
+        let found = remote.find(&Vec::from_iter(fingerprints));
+        // If the index cannot be written, the last stage reports that.
+        !found.is_empty() && found.into_iter().all(|(fingerprint, place)| self.index.insert(fingerprint, place).is_ok())
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -494,6 +530,8 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
             fingerprint_key: self.fingerprint_key,
             hasher: BlockHasher::new(&self.fingerprint_key),
             blocks: self.settings.blocks.as_ref().map(|all| all.join(task.source.to_string())),
+            guessed_lists: AtomicU64::new(0),
+            idle: effort::IdleTime::default(),
             progress,
             // The first stage holds two more while it waits for a permit.
             buffers: Buffers::new(permits + 2),

@@ -60,6 +60,8 @@ pub mod kind {
     pub const PUT_BACK: u16 = 14;
     /// The node records, both ways; for a node that keeps data.
     pub const DEVICE_RECORDS: u16 = 15;
+    /// The locations of chunks in the called node's index; for a node that keeps data.
+    pub const CHUNKS: u16 = 16;
 }
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

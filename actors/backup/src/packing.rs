@@ -20,6 +20,7 @@ pub mod patches;
 pub mod plan_source;
 mod ransomware_check;
 pub(crate) mod reachable_base;
+mod remote_index;
 mod rounds;
 pub mod sector_provider;
 pub(crate) mod sector_time;
@@ -351,7 +352,9 @@ fn pack_group(
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
     let is_full = request.kind == CheckpointKind::Full && group.iter().any(|p| p.files_before > 0);
-    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, is_full, ..live };
+    // A full backup relies on no earlier one.
+    let remote_index = if request.kind == CheckpointKind::Full { None } else { remote_index::open(zone, &placement) };
+    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, is_full, remote_index, ..live };
     let index = chunk_index::open(zone, request.kind, &group, &far)?;
     let keys = zone.keys().clone();
     let table = zone.table().clone();
@@ -392,6 +395,9 @@ fn pack_group(
                 (changes, Some(found))
             }
         };
+        if planned.compare != CompareMode::All {
+            changes = Box::new(std::mem::take(&mut planned.survey.related).offer_to(changes, planned.gone.clone()));
+        }
         let is_import = planned.source.taken_ms.is_some();
         if is_import {
             changes = unread::without_fallbacks(changes);

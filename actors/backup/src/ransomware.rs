@@ -14,9 +14,9 @@ use zoneward_model::records::{Checkpoint, Source, State, Task};
 use zoneward_model::retention::alarms::LastGood;
 use zoneward_model::sources::workloads::Workload;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
+use zoneward_sectors::dedup::blocks::TRACKED_MIN;
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::pack::ProfileMode;
-use zoneward_sectors::scan::diff::is_large;
 use zoneward_sectors::tree::entry::{Entry, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -217,5 +217,6 @@ pub fn backups_since<'a>(state: &'a State, source: &Source, seq: u64) -> Vec<Sto
 pub fn has_same_content(a: &Entry, b: &Entry) -> bool {
     let is_alike = (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link);
     // A full backup chunks a patched file at other offsets.
-    is_alike && (a.extents.has_content_of(&b.extents) || (is_large(a) && a.meta == b.meta))
+    let may_be_patched = a.meta.size >= TRACKED_MIN || a.extents.has_patches() || b.extents.has_patches();
+    is_alike && (a.extents.has_content_of(&b.extents) || (may_be_patched && a.meta == b.meta))
 }

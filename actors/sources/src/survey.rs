@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use zoneward_model::records::SourceMounts;
 use zoneward_sectors::catalog::MergedEntries;
-use zoneward_sectors::scan::diff::{DiffCounts, EntryChange, GoneFiles, UnreadablePath, UnseenPath};
+use zoneward_sectors::scan::diff::{DiffCounts, EntryChange, GoneFiles, RelatedFiles, UnreadablePath, UnseenPath};
 
 use crate::facts::SourceFacts;
 
@@ -72,6 +72,8 @@ pub struct Survey {
     pub any_change: bool,
     /// The files that are gone. Only the scan of a folder reports them.
     pub gone_files: GoneFiles,
+    /// The stored files that new ones may have come from. Only the scan of a folder reports them.
+    pub related: RelatedFiles,
     /// The source's path on this node, with links followed.
     pub live: PathBuf,
     /// The source's file systems.

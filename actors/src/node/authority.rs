@@ -20,6 +20,7 @@ use zoneward_sectors::keys::zone_keys::ZoneSecret;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::follow_status::FollowStatus;
+use zoneward_zone::state::authority::StoredChunk;
 
 use crate::calls::secrets;
 use crate::node::RunningNode;
@@ -85,6 +86,10 @@ impl Authority for RunningNode {
 
     fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
         crate::calls::cosign::ask(self, nodes, head)
+    }
+
+    fn find_chunks(&self, nodes: &[NodeId], fingerprints: &[Digest]) -> BTreeMap<NodeId, Vec<Option<StoredChunk>>> {
+        crate::calls::chunks::ask(self, nodes, fingerprints)
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {

@@ -216,6 +216,10 @@ impl Zone {
         done
     }
 
+    pub fn authority(&self) -> &Arc<dyn Authority> {
+        &self.authority
+    }
+
     pub fn keys(&self) -> &Arc<ZoneKeys> {
         &self.keys
     }

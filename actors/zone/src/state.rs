@@ -1,6 +1,6 @@
 //! The ways to read and change the zone's state.
 
-pub(crate) mod authority;
+pub mod authority;
 pub mod dry_run;
 pub mod feature_level;
 pub mod frozen_zone;

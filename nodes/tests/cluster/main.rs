@@ -62,5 +62,6 @@ mod storage {
     pub(crate) mod locations;
     pub(crate) mod parity;
     pub(crate) mod places;
+    pub(crate) mod shared_content;
     pub(crate) mod store;
 }

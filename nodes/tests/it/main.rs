@@ -32,6 +32,7 @@ mod backing_up {
     pub(crate) mod parts;
     pub(crate) mod patches;
     pub(crate) mod restricted_folders;
+    pub(crate) mod small_changes;
     pub(crate) mod stored_or_named;
     pub(crate) mod torn_files;
     pub(crate) mod watching;

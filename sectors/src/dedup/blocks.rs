@@ -15,19 +15,30 @@ use std::path::{Path, PathBuf};
 
 use crate::crypto::{self, GcmKey};
 use crate::fsx;
+use crate::ransomware::content_profile::is_named_finished;
 use crate::system::scratch;
+use crate::tree::extents::Extents;
 
-/// Smaller files have no block hashes, bytes.
+/// Any file of this many bytes may be stored as patches.
 pub const TRACKED_MIN: u64 = 8 << 20;
+/// Smaller files are always stored whole, bytes.
+const PATCHED_MIN: u64 = 64 << 10;
+/// Bytes of subchunk lists that are kept for one source. The oldest ones go first.
+const LISTS_LEN_MAX: u64 = 128 << 20;
 /// Bytes of a block. Blocks begin at multiples of this in the file, and end early where their extent does.
 const BLOCK_LEN: u64 = 4096;
-/// A hash is compared with one other hash only, so 96 secret bits are plenty.
+/// A hash is compared only with those of one file, so 96 secret bits are plenty.
 pub(crate) type BlockHash = [u8; 12];
 /// Bytes that are written at once.
 const WRITE_LEN: usize = 64 << 10;
 /// Writing hashes stops when the disk has fewer bytes free than the file has written, or fewer than this. The state and
 /// the catalogs need the space more.
 const SPACE_MIN: u64 = 64 << 20;
+
+/// Whether a file may be stored as patches, and so may have hashes in the cache.
+pub fn may_be_patched(path: &[u8], size: u64) -> bool {
+    size >= TRACKED_MIN || (size >= PATCHED_MIN && !is_named_finished(path))
+}
 
 /// The blocks of `len` bytes that begin at `at` in their file, as ranges of these bytes.
 pub(crate) fn blocks(at: u64, len: u64) -> impl ExactSizeIterator<Item = Range<usize>> {
@@ -65,14 +76,42 @@ impl BlockHasher {
         std::array::from_fn(|i| hash.as_bytes()[i])
     }
 
+    /// The hash of a subchunk, which is the same at any position.
+    pub fn of_subchunk(&self, content: &[u8]) -> BlockHash {
+        self.hash(&[0; 32], 0, content)
+    }
+
+    /// A tag that binds a cache file's bytes to the content that they describe.
+    pub fn authenticate(&self, extents: &Extents, cached: &[u8]) -> [u8; 32] {
+        let key = blake3::keyed_hash(&self.key, extents.content_hash().as_bytes());
+        blake3::keyed_hash(key.as_bytes(), cached).into()
+    }
+
     /// The hashes of an extent that begins at `at` in its file.
     pub fn of_extent(&self, fingerprint: &[u8; 32], at: u64, content: &[u8]) -> impl Iterator<Item = BlockHash> {
         blocks(at, content.len() as u64).map(move |block| self.hash(fingerprint, block.start, &content[block]))
     }
 }
 
-fn name(mark: u64) -> PathBuf {
-    format!("{mark:016x}").into()
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CacheKind {
+    Blocks,
+    Subchunks,
+}
+
+impl CacheKind {
+    /// The name of the cache file for the extents with this mark.
+    pub fn name(self, mark: u64) -> PathBuf {
+        match self {
+            Self::Blocks => format!("{mark:016x}").into(),
+            Self::Subchunks => format!("{mark:016x}.list").into(),
+        }
+    }
+
+    fn parse(name: &Path) -> Option<(Self, u64)> {
+        let mark = u64::from_str_radix(name.to_str()?.get(..16)?, 16).ok()?;
+        [Self::Blocks, Self::Subchunks].into_iter().find(|kind| kind.name(mark) == name).map(|kind| (kind, mark))
+    }
 }
 
 /// The hashes of one version of a file.
@@ -81,7 +120,7 @@ pub(crate) struct BlockHashes(File);
 impl BlockHashes {
     /// `None` if the cache lacks them, or cannot be read.
     pub fn open(dir: &Path, mark: u64) -> Option<Self> {
-        fsx::open_read(&dir.join(name(mark))).ok().map(Self)
+        fsx::open_read(&dir.join(CacheKind::Blocks.name(mark))).ok().map(Self)
     }
 
     /// `count` hashes from the index `first` on. Those that cannot be read are zeros, and match nothing.
@@ -107,8 +146,8 @@ impl NewHashes {
         Ok(Self { file: fsx::create_new(&path, 0o600)?, path, written: 0, waiting: Vec::new() })
     }
 
-    pub fn add(&mut self, hashes: &[BlockHash]) -> io::Result<()> {
-        self.waiting.extend_from_slice(hashes.as_flattened());
+    pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.waiting.extend_from_slice(bytes);
         if self.waiting.len() >= WRITE_LEN { self.flush() } else { Ok(()) }
     }
 
@@ -130,9 +169,9 @@ impl NewHashes {
     }
 
     /// Moves the hashes into the cache, under the mark of their extents.
-    pub fn keep(mut self, mark: u64) -> io::Result<()> {
+    pub fn keep(mut self, kind: CacheKind, mark: u64) -> io::Result<()> {
         self.flush()?;
-        fsx::rename(&self.path, &self.path.with_file_name(name(mark)))
+        fsx::rename(&self.path, &self.path.with_file_name(kind.name(mark)))
     }
 }
 
@@ -143,17 +182,35 @@ impl Drop for NewHashes {
     }
 }
 
-/// Deletes all hashes in `dir` but those with these marks.
+/// Deletes all hashes in `dir` but those with these marks, and the subchunk lists that exceed their limit.
 pub fn keep_only(dir: &Path, marks: impl IntoIterator<Item = u64>) -> io::Result<()> {
-    let mut unneeded: HashSet<PathBuf> = fsx::list(dir)?.into_iter().collect();
-    if unneeded.is_empty() {
+    keep_within(dir, marks, LISTS_LEN_MAX)
+}
+
+fn keep_within(dir: &Path, marks: impl IntoIterator<Item = u64>, mut space: u64) -> io::Result<()> {
+    let names = fsx::list(dir)?;
+    if names.is_empty() {
         return Ok(());
     }
-    for mark in marks {
-        unneeded.remove(&name(mark));
+    let marks = HashSet::<u64>::from_iter(marks);
+    let mut lists = Vec::new();
+    for name in names {
+        let path = dir.join(&name);
+        match CacheKind::parse(&name).filter(|(_, mark)| marks.contains(mark)) {
+            None => fsx::remove_file(&path)?,
+            Some((CacheKind::Blocks, _)) => {}
+            Some((CacheKind::Subchunks, _)) => {
+                let meta = path.metadata()?;
+                lists.push((meta.modified()?, meta.len().next_multiple_of(BLOCK_LEN), path));
+            }
+        }
     }
-    for file in &unneeded {
-        fsx::remove_file(&dir.join(file))?;
+    lists.sort_unstable();
+    for (_, len, path) in lists.into_iter().rev() {
+        match space.checked_sub(len) {
+            Some(rest) => space = rest,
+            None => fsx::remove_file(&path)?,
+        }
     }
     Ok(())
 }
@@ -169,6 +226,22 @@ mod tests {
         assert_eq!(of(4000, 4200), [(0, 96), (96, 4192), (4192, 4200)]);
         assert_eq!(of(4097, 5), [(0, 5)]);
         assert_eq!(of(4097, 0), []);
+    }
+
+    #[test]
+    fn hashes_stay_while_their_file_does_and_lists_while_they_are_among_the_newest() {
+        let dir = tempfile::tempdir().unwrap();
+        for mark in 1..=4 {
+            for kind in [CacheKind::Blocks, CacheKind::Subchunks] {
+                let file = File::create(dir.path().join(kind.name(mark))).unwrap();
+                file.set_len(100).unwrap();
+                file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(mark)).unwrap();
+            }
+        }
+        keep_within(dir.path(), 1..=3, 2 * BLOCK_LEN).unwrap();
+        let mut expected = HashSet::from([1, 2, 3].map(|mark| CacheKind::Blocks.name(mark)));
+        expected.extend([2, 3].map(|mark| CacheKind::Subchunks.name(mark)));
+        assert_eq!(HashSet::from_iter(fsx::list(dir.path()).unwrap()), expected);
     }
 
     #[test]

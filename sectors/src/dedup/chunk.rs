@@ -32,12 +32,17 @@ impl ChunkSizes {
         Self { min, avg, max, hard, easy }
     }
 
+    /// Between half and four times this average length, which is a power of two.
+    pub(crate) const fn around(avg: usize) -> Self {
+        Self::new(avg / 2, avg, avg * 4)
+    }
+
     /// The sizes at an offset of a stream. A dump shifts and changes in many places, so its chunks are short. They grow
     /// in a long stream, because each backup lists all of them.
     pub fn of_stream(offset: u64) -> Self {
         match offset >> 30 {
-            0..8 => const { Self::new(8 << 10, 16 << 10, 64 << 10) },
-            8..64 => const { Self::new(64 << 10, 128 << 10, 512 << 10) },
+            0..8 => const { Self::around(16 << 10) },
+            8..64 => const { Self::around(128 << 10) },
             _ => Self::OF_FILES,
         }
     }

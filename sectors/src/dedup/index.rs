@@ -39,6 +39,12 @@ pub struct ChunkLocation {
     pub len: u32,
 }
 
+/// The chunk indexes of the zone's other nodes.
+pub trait RemoteIndex: std::fmt::Debug + Send + Sync {
+    /// The locations of some of these chunks. New data may rely on each of them.
+    fn find(&self, fingerprints: &[[u8; 32]]) -> Vec<([u8; 32], ChunkLocation)>;
+}
+
 #[derive(Default)]
 struct Chunks {
     memory: HashMap<[u8; 32], ChunkLocation>,
@@ -108,6 +114,21 @@ impl ChunkIndex {
         runs.sort_by_key(serial);
         let chunks = RwLock::new(Chunks { runs, coverage: Coverage::load(dir, alive), ..Chunks::default() });
         Ok(Self { temporary: false, chunks, ..Self::temporary(dir, table) })
+    }
+
+    /// Looks up chunks in the runs in `dir` without changing anything there, so a backup may be using them. Runs that
+    /// are damaged, unfinished or just being merged are misses.
+    pub fn peek(
+        dir: &Path,
+        table: &SectorTable,
+        alive: &dyn Fn(SectorId) -> bool,
+        fingerprints: &[[u8; 32]],
+    ) -> io::Result<Vec<Option<ChunkLocation>>> {
+        let open = |name: PathBuf| IndexRun::open(&dir.join(name), table, alive).ok().flatten();
+        let mut runs = Vec::from_iter(fsx::list(dir)?.into_iter().filter_map(open));
+        runs.sort_by_key(serial);
+        let chunks = Chunks { runs, ..Chunks::default() };
+        Ok(fingerprints.iter().map(|fingerprint| chunks.find(fingerprint)).collect())
     }
 
     /// An index that knows nothing at first and leaves nothing behind. It borrows space in `dir`.

@@ -55,6 +55,14 @@ impl FrameWriter {
         })
     }
 
+    pub fn set_level(&mut self, level: i32) -> io::Result<()> {
+        if level != self.level {
+            self.full.set_compression_level(level)?;
+            self.level = level;
+        }
+        Ok(())
+    }
+
     /// Whether any of a few samples shrinks by at least 3 %.
     pub fn worth_compressing(&mut self, data: &[u8]) -> io::Result<bool> {
         if data.len() < 4 * TRIALS * TRIAL_LEN {

@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use blake3::hazmat::ChainingValue;
 use crossbeam_channel::{Receiver, Sender, unbounded};
@@ -85,15 +86,17 @@ struct Sealed {
 }
 
 impl SealJob {
-    /// Hashes, seals and writes the segment, and reports to its writer.
-    pub fn run(mut self) {
+    /// Hashes, seals and writes the segment, and reports to its writer. Returns how long the write took.
+    pub fn run(mut self) -> Duration {
         let shared = self.blocks.and_then(|(key, blocks)| leaves::shared(&key, &self.buf, &blocks));
         let leaf = shared.unwrap_or_else(|| leaves::plain(&self.buf));
         self.keys.seal_segment(self.index, self.last, &mut self.buf);
         let piece = if self.hash_piece { Some(PieceHash::from(blake3::hash(&self.buf))) } else { None };
+        let begun = Instant::now();
         let result = self.out.write_at(SectorLayout::segment_at(u64::from(self.index)), &self.buf);
         // The writer is gone only after it has failed, and then nobody needs the report.
         let _ = self.done.send(Sealed { index: self.index, leaf, piece, buf: self.buf, result });
+        begun.elapsed()
     }
 }
 
@@ -294,7 +297,7 @@ impl SectorWriter {
         self.in_flight += 1;
         match &self.jobs {
             Some(jobs) => jobs.send(job).map_err(|_| SectorWriteError::Workers)?,
-            None => job.run(),
+            None => _ = job.run(),
         }
         Ok(())
     }

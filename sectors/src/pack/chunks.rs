@@ -65,7 +65,9 @@ impl PackWorker<'_> {
             stretches.push(match part {
                 PiecePart::Hole(_) => HashedPart::Known(Extent::Hole(len)),
                 PiecePart::Kept(extent, own) => {
-                    hashes.extend(own);
+                    if tracking != BlockTracking::Never {
+                        hashes.extend(own);
+                    }
                     HashedPart::Known(extent)
                 }
                 PiecePart::Inside { sector, offset, .. } => {
@@ -76,7 +78,8 @@ impl PackWorker<'_> {
                 PiecePart::Data(chunk_len, hashed) => {
                     let hash = hashed.unwrap_or_else(|| ChunkHash::of(&self.shared.fingerprint_key, content));
                     track(&hash.fingerprint);
-                    let known = if mode == StoreMode::Whole { None } else { self.known(&hash.fingerprint, chunk_len) };
+                    let known =
+                        if mode == StoreMode::Whole { None } else { self.shared.known(&hash.fingerprint, chunk_len) };
                     match known {
                         Some(extent) => HashedPart::Known(extent),
                         None => HashedPart::New(hash.fingerprint, BufferedChunk { range, values: hash.values }),
@@ -84,7 +87,29 @@ impl PackWorker<'_> {
                 }
             });
         }
+        if mode != StoreMode::Whole {
+            self.find_on_other_nodes(&mut stretches, mode);
+        }
         (stretches, hashes)
+    }
+
+    fn find_on_other_nodes(&self, stretches: &mut [HashedPart], mode: StoreMode) {
+        let new = stretches.iter().filter_map(|stretch| match stretch {
+            // No index lists patches.
+            HashedPart::New(_, chunk) if mode == StoreMode::Patches && chunk.range.len() < CHUNK_MIN => None,
+            HashedPart::New(fingerprint, _) => Some(*fingerprint),
+            HashedPart::Known(_) => None,
+        });
+        if !self.shared.ask_other_nodes(new) {
+            return;
+        }
+        for stretch in stretches {
+            if let HashedPart::New(fingerprint, chunk) = stretch
+                && let Some(extent) = self.shared.known(fingerprint, chunk.range.len())
+            {
+                *stretch = HashedPart::Known(extent);
+            }
+        }
     }
 
     /// The unit for a piece of a file that is stored whole. `open`: more pieces follow.
@@ -143,6 +168,8 @@ impl PackWorker<'_> {
         let mut units = Vec::new();
         let mut extents = Vec::new();
         let mut patches = Vec::new();
+        // A file that was replaced altogether is cut like a new one, and may be renamed or copied like one.
+        let is_all_new = stretches.iter().all(|stretch| matches!(stretch, HashedPart::New(..)));
         for stretch in stretches {
             let (fingerprint, chunk) = match stretch {
                 HashedPart::Known(extent) => {
@@ -177,7 +204,7 @@ impl PackWorker<'_> {
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
         // The next dump or recovery point looks up its short chunks, so the index must list them.
-        if mode == StoreMode::Stream || self.shared.settings.hashing != BlockHashMode::Kept {
+        if is_all_new || mode == StoreMode::Stream || self.shared.settings.hashing != BlockHashMode::Kept {
             for unit in &mut units {
                 unit.is_patches = false;
             }

@@ -5,6 +5,7 @@
 //! size, because the header of a whole member is sent first. So a file that fails or ends early is filled up with
 //! zeros, and the caller marks it as unread or unsteady.
 
+use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
@@ -12,9 +13,10 @@ use std::sync::atomic::Ordering;
 
 use super::PackContext;
 use super::backpressure::{PieceSender, PipelineClosed};
-use super::patch::{Patcher, UnchangedRun};
+use super::patch::{Patcher, ShiftMatcher, UnchangedRun};
 use super::spans::DataSpan;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
+use crate::dedup::subchunks::SubchunkCutter;
 use crate::format::leaves::ChunkHash;
 use crate::format::pax::{self, SparseMap};
 use crate::fsx;
@@ -53,6 +55,7 @@ pub(super) struct FileInput<'a> {
     /// Reading failed: the rest is zeros, and the entry will not count.
     pub error: Option<io::Error>,
     pub form: ProfileReader,
+    pub lister: Option<SubchunkCutter<'a>>,
 }
 
 impl FileInput<'_> {
@@ -71,6 +74,9 @@ impl FileInput<'_> {
         }
         space[got..].fill(0);
         self.form.add(at, space);
+        if let Some(lister) = &mut self.lister {
+            let Ok(()) = lister.add(space, |_, _| Ok::<(), Infallible>(()));
+        }
         shared.progress.read.fetch_add(space.len() as u64, Ordering::Relaxed);
     }
 }
@@ -134,6 +140,26 @@ impl ContentCutter<'_, '_, FileInput<'_>> {
             self.end_chunk(&mut cut);
         }
         self.hole(&mut cut, self.large.meta.size - at);
+        Ok(cut)
+    }
+
+    /// Like [`Self::patch`], for a file without holes whose content may have shifted.
+    pub fn patch_shifted(
+        &mut self,
+        mut matcher: ShiftMatcher<'_>,
+        subchunks: &mut SubchunkCutter<'_>,
+    ) -> Result<CutBuffer, PipelineClosed> {
+        let mut cut = self.begin();
+        let size = self.large.meta.size;
+        let mut space = vec![0; size.min(READ_LEN as u64) as usize];
+        for at in (0..size).step_by(READ_LEN) {
+            let read = &mut space[..(size - at).min(READ_LEN as u64) as usize];
+            self.input.read(read, at, self.shared);
+            let mut sink = |bytes: &[u8], same| self.take(&mut cut, bytes, same);
+            subchunks.add(read, |bytes, hash| matcher.compare(bytes, hash, &mut sink))?;
+        }
+        matcher.end(&mut |bytes, same| self.take(&mut cut, bytes, same))?;
+        self.end_chunk(&mut cut);
         Ok(cut)
     }
 
@@ -252,6 +278,7 @@ impl<I> ContentCutter<'_, '_, I> {
     /// Whether one of the first chunks is stored already. Their hashes stay in `parts`, so that no worker repeats them.
     fn starts_with_known(&self, buf: &[u8], parts: &mut [PiecePart]) -> bool {
         let mut at = 0;
+        let mut new = Vec::new();
         for part in parts.iter_mut().take(LOOK_AHEAD) {
             let PiecePart::Data(len, hashed) = part else { continue };
             let hash = hashed.insert(ChunkHash::of(&self.shared.fingerprint_key, &buf[at..at + *len]));
@@ -259,7 +286,8 @@ impl<I> ContentCutter<'_, '_, I> {
             if self.shared.index.lookup(&hash.fingerprint, *len as u64).is_some() {
                 return true;
             }
+            new.push(hash.fingerprint);
         }
-        false
+        self.shared.ask_other_nodes(new.into_iter())
     }
 }

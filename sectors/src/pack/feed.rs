@@ -7,22 +7,19 @@
 //! A file may change while it is read. Then it is read once more, and marked as unsteady if it changed again. An
 //! unreadable file becomes a piece that reports the error, and the packing goes on.
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::backpressure::{PieceSender, PipelineClosed};
+use super::comparison::{Comparer, Comparison, FileTraits, is_read_alone};
 use super::cutter::{ContentCutter, FileInput};
-use super::patch::Patcher;
 use super::prefetch::{DiskFetcher, PrefetchedChanges};
 use super::spans::{DataSpan, DataSpans, split};
 use super::stream::StreamOrigin;
-use super::tracking::{BlockHashMode, BlockTracking, is_written_in_place};
 use super::work::{LargeEnd, LargeFile, PieceBody, StoreMode, is_too_deep};
 use super::{CloneUse, PackContext, PackError, PackTask};
 use crate::catalog::CatalogError;
-use crate::dedup::blocks::{BlockHashes, TRACKED_MIN};
 use crate::format::pax::{self, SparseMap};
 use crate::limits::SMALL_FILE_MAX;
 use crate::page_cache::DropBehind;
@@ -177,7 +174,7 @@ impl Feed<'_> {
 
     fn file(&mut self, change: EntryChange) -> Result<(), PipelineClosed> {
         match change {
-            EntryChange::Put(seen) if seen.meta.kind == EntryKind::File && seen.len_to_read() >= SMALL_FILE_MAX => {
+            EntryChange::Put(seen) if seen.meta.kind == EntryKind::File && is_read_alone(self.shared, &seen) => {
                 self.large(seen)
             }
             change => self.small(change),
@@ -321,10 +318,9 @@ impl Feed<'_> {
         };
         let is_quick = stored <= shared.whole_len.load(Ordering::SeqCst);
         let may_be_whole = !seen.had_base && fits_tar_format && is_quick && self.fits(stored + 8192);
-        let may_be_patched = meta.size >= TRACKED_MIN;
-        let (tracking, patcher) =
-            if may_be_patched { plan_patches(shared, seen, &file, has_holes) } else { (BlockTracking::Never, None) };
-        let mode = match &patcher {
+        let traits = FileTraits { file: &file, len: meta.size, has_holes, is_text: form.begins_as_text() };
+        let Comparison { comparer, tracking, lister } = Comparison::choose(shared, seen, &traits);
+        let mode = match &comparer {
             Some(_) => StoreMode::Patches,
             None if may_be_whole => StoreMode::Whole,
             None => StoreMode::Extents,
@@ -340,7 +336,7 @@ impl Feed<'_> {
             tracking,
         });
         let behind = DropBehind::after_prefetch(seen.prefetched);
-        let input = FileInput { file: &file, behind, short: false, error: None, form };
+        let input = FileInput { file: &file, behind, short: false, error: None, form, lister };
         let mut cutter = ContentCutter { shared, out: &mut self.out, input, large, mode, sparse, sent: 0 };
         let mut span_error = None;
         let later = DataSpans::of(&file, meta.size).from(later_from).map_while(|span| match span {
@@ -351,8 +347,13 @@ impl Feed<'_> {
             }
         });
         let spans = cut_spans.into_iter().chain(later.flat_map(|span| split(span, previous_len)));
-        let cut = match patcher {
-            Some(patcher) => cutter.patch(spans, patcher)?,
+        let cut = match comparer {
+            Some(Comparer::Blocks(patcher)) => cutter.patch(spans, patcher)?,
+            Some(Comparer::Subchunks(matcher, mut lister)) => {
+                let cut = cutter.patch_shifted(matcher, &mut lister)?;
+                cutter.input.lister = Some(lister);
+                cut
+            }
             None => cutter.run(spans)?,
         };
         cutter.input.behind.finish(&file);
@@ -365,35 +366,11 @@ impl Feed<'_> {
         let mut end = LargeReading { is_short: cutter.input.short, is_doubtful, has_changed, tries, error }.verdict();
         let name = judged_name(&self.task.prefix, &seen.path);
         end.form = shared.settings.form(name, || cutter.input.form.finish(meta.size));
+        end.subchunks = cutter.input.lister.take().map(|lister| lister.list);
         let again = end.again;
         cutter.send(cut, Some(end))?;
         Ok(if again { Some(meta.size) } else { None })
     }
-}
-
-/// Decides whether a large file's block hashes are kept, and whether it is compared with its former content.
-fn plan_patches<'a>(
-    shared: &'a PackContext<'a>,
-    seen: &'a ScannedEntry,
-    file: &File,
-    has_holes: bool,
-) -> (BlockTracking, Option<Patcher<'a>>) {
-    let Some(dir) = shared.blocks.as_deref() else { return (BlockTracking::Never, None) };
-    let hashing = shared.settings.hashing;
-    let former = seen.former.as_deref();
-    let former_mark = former.map(|former| former.extents.mark());
-    let hashes = former_mark.and_then(|mark| BlockHashes::open(dir, mark));
-    let tracking = if hashing != BlockHashMode::Kept {
-        BlockTracking::Never
-    } else if hashes.is_some() || is_written_in_place(&seen.path, file, has_holes) {
-        BlockTracking::Always
-    } else if let Some(mark) = former_mark {
-        BlockTracking::IfChanged(mark)
-    } else {
-        BlockTracking::Never
-    };
-    let patcher = former.map(|former| Patcher::new(shared, former, hashes, tracking));
-    (tracking, patcher)
 }
 
 #[cfg(test)]

@@ -5,16 +5,21 @@
 //! content that has moved is still found by the index.
 //!
 //! A run counts as unchanged only if its block hashes or its extent's fingerprint match, or if a disk reports it so. In
-//! doubt it counts as changed. No run names a sector that is lost or has too few copies.
+//! doubt it counts as changed. Only [reusable](reusable) extents are named again.
+
+mod reusable;
+mod shifted;
 
 use std::ops::Range;
 
+use self::reusable::ReusableExtents;
+pub(super) use self::shifted::ShiftMatcher;
 use super::PackContext;
 use super::tracking::BlockTracking;
 use crate::crypto::keyed_fingerprint;
 use crate::dedup::blocks::dirty_bitmap::{self, DirtyBlock};
 use crate::dedup::blocks::{BlockHash, BlockHashes, blocks};
-use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
+use crate::limits::CHUNK_MIN;
 use crate::scan::walk::PreviousContent;
 use crate::tree::entry::Extent;
 use crate::tree::extents::{Extents, ExtentsIter};
@@ -39,7 +44,7 @@ pub(super) type RunSink<'a, E> = dyn FnMut(&[u8], Option<UnchangedRun>) -> Resul
 
 pub(super) struct Patcher<'a> {
     shared: &'a PackContext<'a>,
-    former: &'a PreviousContent,
+    reusable: ReusableExtents<'a>,
     hashes: Option<BlockHashes>,
     /// Whether the former hashes have records of grains, and whether the new ones get them.
     had_grains: bool,
@@ -52,10 +57,7 @@ pub(super) struct Patcher<'a> {
     split: std::vec::IntoIter<Extent>,
     /// The extents after those. If they cannot be read, the rest of the file looks changed.
     later: ExtentsIter<&'a Extents>,
-    /// Bytes of the change that has not ended yet.
-    changed: u64,
-    /// A short unchanged run. It joins a change that follows it.
-    held: Option<(Vec<u8>, UnchangedRun)>,
+    joiner: RunJoiner,
 }
 
 impl<'a> Patcher<'a> {
@@ -73,7 +75,7 @@ impl<'a> Patcher<'a> {
         };
         Self {
             shared,
-            former,
+            reusable: ReusableExtents::of(shared, former),
             hashes,
             had_grains,
             gets_grains: tracking == BlockTracking::Grains,
@@ -83,8 +85,7 @@ impl<'a> Patcher<'a> {
             rest_hash: if had_grains { 1 } else { 0 },
             split: Default::default(),
             later,
-            changed: 0,
-            held: None,
+            joiner: RunJoiner::default(),
         }
     }
 
@@ -110,12 +111,7 @@ impl<'a> Patcher<'a> {
 
     /// The next former extent, if new data may rely on it.
     fn usable(&self) -> Option<Extent> {
-        let Some(Extent::Data { sector, len, .. }) = self.next else { return None };
-        let is_unreliable = self.former.gone.contains(&sector) || self.shared.settings.meagre.contains(&sector);
-        if is_unreliable || len > FRAME_TAR_MAX as u64 {
-            return None;
-        }
-        self.next
+        self.next.filter(|next| self.reusable.allows(next))
     }
 
     /// After [`Self::step`]: the former extent at the start of a range, if it is entirely in it. A hole is clipped.
@@ -188,7 +184,7 @@ impl<'a> Patcher<'a> {
     /// Compares the bytes that [`Self::step`] asked for.
     pub fn compare<E>(&mut self, at: u64, bytes: &[u8], sink: &mut RunSink<'_, E>) -> Result<(), E> {
         let Some(extent @ Extent::Data { sector, offset, len, fingerprint }) = self.usable() else {
-            return self.change(bytes, sink);
+            return self.joiner.change(bytes, sink);
         };
         let PackContext { hasher, fingerprint_key, .. } = self.shared;
         let skipped = at - self.rest_at;
@@ -218,18 +214,38 @@ impl<'a> Patcher<'a> {
                 (true, false) => hasher.of_extent(&fingerprint, at, bytes).collect(),
                 (true, true) => [self.cached(0, records_len), now].concat(),
             };
-            return self.same(bytes, UnchangedRun::Whole(extent, hashes), sink);
+            return self.joiner.same(bytes, UnchangedRun::Whole(extent, hashes), sink);
         }
         let mut done = 0;
         for run in same.chunk_by(|a, b| a == b) {
             let range = all[done].start..all[done + run.len() - 1].end;
             done += run.len();
             let part = UnchangedRun::Part { sector, offset: offset + skipped + range.start as u64 };
-            if run[0] { self.same(&bytes[range], part, sink)? } else { self.change(&bytes[range], sink)? }
+            if run[0] {
+                self.joiner.same(&bytes[range], part, sink)?
+            } else {
+                self.joiner.change(&bytes[range], sink)?
+            }
         }
         Ok(())
     }
 
+    /// Ends the data before a hole or the end of the file.
+    pub fn end<E>(&mut self, sink: &mut RunSink<'_, E>) -> Result<(), E> {
+        self.joiner.end(sink)
+    }
+}
+
+/// Passes runs on to a sink, and joins short unchanged ones to the changes beside them.
+#[derive(Default)]
+struct RunJoiner {
+    /// Bytes of the change that has not ended yet.
+    changed: u64,
+    /// A short unchanged run. It joins a change that follows it.
+    held: Option<(Vec<u8>, UnchangedRun)>,
+}
+
+impl RunJoiner {
     /// Passes changed bytes on, together with a short run that was held before them.
     fn change<E>(&mut self, bytes: &[u8], sink: &mut RunSink<'_, E>) -> Result<(), E> {
         if let Some((held, _)) = self.held.take() {
@@ -257,8 +273,8 @@ impl<'a> Patcher<'a> {
         sink(bytes, Some(same))
     }
 
-    /// Ends a run. A hole and the end of the file do that too.
-    pub fn end<E>(&mut self, sink: &mut RunSink<'_, E>) -> Result<(), E> {
+    /// Ends a run.
+    fn end<E>(&mut self, sink: &mut RunSink<'_, E>) -> Result<(), E> {
         self.changed = 0;
         match self.held.take() {
             Some((bytes, same)) => sink(&bytes, Some(same)),

@@ -7,6 +7,7 @@ mod due;
 mod fetched;
 mod live;
 mod patches;
+mod shifts;
 mod tar;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,4 @@
-//! Block hashes take space in the state directory, and help only with files that are changed in place. This chooses the
-//! files whose hashes are kept, and writes them: files that look like disks or databases, and files of which a part has
-//! been seen to change.
+//! Writes the block hashes and subchunk lists of the files that [`super::comparison`] has chosen.
 //!
 //! The hashes are only a cache. A failure to write them is reported, and fails no backup.
 
@@ -8,7 +6,8 @@ use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
-use crate::dedup::blocks::{BlockHash, NewHashes};
+use super::work::LargeEnd;
+use crate::dedup::blocks::{BlockHash, BlockHasher, CacheKind, NewHashes};
 use crate::ransomware::content_profile::is_named_in_place;
 use crate::scan::database;
 use crate::tree::extents::Extents;
@@ -59,7 +58,7 @@ impl HashTracker {
         let Some(dir) = &self.dir else { return };
         let hashes = self.hashes.get_or_insert_with(|| NewHashes::create(dir));
         if let Ok(file) = hashes.as_mut()
-            && let Err(error) = file.add(more)
+            && let Err(error) = file.add(more.as_flattened())
         {
             *hashes = Err(error);
         }
@@ -67,22 +66,18 @@ impl HashTracker {
     }
 
     /// Ends the file under way, which has these extents.
-    pub fn end(&mut self, tracking: BlockTracking, extents: &Extents, was_read: bool) {
+    pub fn end(&mut self, tracking: BlockTracking, extents: &Extents, end: &LargeEnd, hasher: &BlockHasher) {
         let shares = std::mem::take(&mut self.shares);
-        let Some(hashes) = self.hashes.take() else { return };
-        if !was_read {
-            return;
-        }
-        let mark = extents.mark();
-        let is_wanted = match tracking {
-            BlockTracking::IfChanged(former_mark) => former_mark != mark && shares,
-            BlockTracking::Never | BlockTracking::Always | BlockTracking::Grains => true,
+        let hashes = self.hashes.take();
+        let Some(dir) = self.dir.as_ref().filter(|_| end.error.is_none()) else { return };
+        let written = match (hashes, &end.subchunks, tracking) {
+            (Some(_), _, BlockTracking::IfChanged(former_mark)) if former_mark == extents.mark() || !shares => return,
+            (Some(hashes), _, _) => hashes.and_then(|hashes| hashes.keep(CacheKind::Blocks, extents.mark())),
+            (None, Some(list), _) => list.save(dir, extents, hasher),
+            (None, None, _) => return,
         };
-        if !is_wanted {
-            return;
-        }
-        match hashes.and_then(|hashes| hashes.keep(mark)) {
-            Ok(()) => self.kept.push(mark),
+        match written {
+            Ok(()) => self.kept.push(extents.mark()),
             Err(error) => {
                 self.failure.get_or_insert(error);
             }

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use crossbeam_channel::{Receiver, Sender, select_biased};
 
@@ -21,6 +22,7 @@ use super::unit::{HERE, PackUnit, UnitEvent};
 use super::{PackContext, PackError, PackTask};
 use crate::catalog::CatalogLine;
 use crate::dedup::blocks::BlockHash;
+use crate::dedup::subchunks::SubchunkList;
 use crate::format::frames::FrameWriter;
 use crate::format::leaves::ChunkHash;
 use crate::format::pax;
@@ -131,6 +133,7 @@ pub(super) struct LargeEnd {
     pub again: bool,
     pub error: Option<io::Error>,
     pub form: ContentProfile,
+    pub subchunks: Option<SubchunkList>,
 }
 
 /// A finished piece. The last stage places pieces in the order of `seq`.
@@ -188,7 +191,7 @@ pub(super) fn run(
     while more_work || more_seal {
         select_biased! {
             recv(if more_seal { seal } else { &never_seal }) -> job => match job {
-                Ok(job) => SealJob::run(job),
+                Ok(job) => shared.idle.note_write(SealJob::run(job)),
                 Err(_) => more_seal = false,
             },
             recv(if more_work { work } else { &never_work }) -> piece => match piece {
@@ -196,7 +199,9 @@ pub(super) fn run(
                     let seq = piece.seq;
                     let tar_bound = piece.tar_bound;
                     let mut read = Vec::new();
+                    let begun = Instant::now();
                     let result = worker.piece(piece, &mut read);
+                    shared.idle.note_work(begun.elapsed());
                     let is_sent = match &done {
                         Some(sender) => sender.send(DonePiece { seq, tar_bound, result, read }).is_ok(),
                         None => false,
@@ -224,6 +229,8 @@ pub(super) struct PackWorker<'a> {
 
 impl PackWorker<'_> {
     fn piece(&mut self, piece: WorkPiece, read: &mut Vec<u8>) -> Result<Vec<PackUnit>, PackError> {
+        let level = self.shared.idle.level(self.shared.settings.zstd_level);
+        self.writer.set_level(level).map_err(PackError::Compress)?;
         match piece.body {
             PieceBody::Batch(changes) => Ok(vec![self.batch(changes)?]),
             PieceBody::Large { large, mode, at, head, buf, parts, pad, end } => {
@@ -258,21 +265,12 @@ impl PackWorker<'_> {
         *blake3::keyed_hash(&self.shared.fingerprint_key, data).as_bytes()
     }
 
-    /// The extent of a chunk that is stored already, in a sector with enough copies.
-    pub(super) fn known(&self, fingerprint: &[u8; 32], len: usize) -> Option<Extent> {
-        let place = self.shared.index.lookup(fingerprint, len as u64)?;
-        if self.shared.settings.meagre.contains(&place.sector) {
-            return None;
-        }
-        let len = u64::from(place.len);
-        Some(Extent::Data { sector: place.sector, offset: place.offset, len, fingerprint: *fingerprint })
-    }
-
     fn batch(&mut self, changes: Vec<EntryChange>) -> Result<PackUnit, PackError> {
         let news = Vec::with_capacity(changes.len());
         let mut unit = PackUnit { news, raw: self.shared.raws.take(), ..PackUnit::default() };
         let mut tar = std::mem::take(&mut self.tar);
         tar.clear();
+        let mut members = Vec::new();
         for change in changes {
             let start = tar.len();
             let news = match change {
@@ -311,11 +309,10 @@ impl PackWorker<'_> {
                 }
                 EntryChange::Put(seen) => self.other(&mut tar, &seen),
             };
-            if let UnitEvent::Entry(entry) | UnitEvent::Link(entry, _) = &news {
-                unit.links.note(entry, start..tar.len());
-            }
+            members.push((unit.news.len(), start..tar.len()));
             unit.news.push(news);
         }
+        self.finish_members(&mut unit, &mut tar, members);
         unit.set_members(&mut self.writer, &tar)?;
         self.tar = tar;
         Ok(unit)
@@ -470,7 +467,7 @@ impl PackWorker<'_> {
         entry.form = settings.form(name, || ContentProfile::of(name, &tar[body..], had_base || settings.is_full));
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);
-            let known = self.known(&fingerprint, size);
+            let known = self.shared.known(&fingerprint, size);
             match known {
                 Some(extent) => {
                     tar.truncate(start);

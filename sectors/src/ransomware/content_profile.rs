@@ -17,6 +17,7 @@ use std::io;
 
 use self::names::ExpectedContent;
 pub use self::names::{has_known_ending, is_named_in_place, judged_name};
+pub(crate) use self::names::{is_named_document, is_named_finished};
 use self::profile::{Profile, Sampler};
 use crate::fsx::read_full_at;
 
@@ -178,6 +179,10 @@ impl ProfileReader {
             beginning = read(verify::LEN_MAX)?;
         }
         Ok(Self::new(name, &beginning, beginning.len() as u64 == size, has_changed))
+    }
+
+    pub fn begins_as_text(&self) -> bool {
+        self.is_text
     }
 
     /// Takes the bytes at an offset. Bytes that were skipped count as zeros.

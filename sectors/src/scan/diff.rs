@@ -11,6 +11,7 @@ mod counts;
 mod deleted_files;
 mod difference;
 mod disk;
+mod related;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
@@ -24,9 +25,10 @@ pub use self::counts::{DiffCounts, DropReason, DroppedFiles, UnreadablePath, Uns
 pub use self::deleted_files::GoneFiles;
 pub use self::difference::CatalogDifference;
 pub use self::disk::{DiskAsFile, DiskBlocks, DiskTally};
+pub use self::related::RelatedFiles;
 use crate::beneath::split;
 use crate::catalog::CatalogError;
-use crate::dedup::blocks::TRACKED_MIN;
+use crate::dedup::blocks::may_be_patched;
 use crate::limits::EXTENTS_LEN_MAX;
 use crate::scan::walk::{LOOK_AT, PreviousContent, ScannedEntry, SkipReason, SqliteRole, WalkItem};
 use crate::tree::entry::{Entry, EntryKind, Meta, is_at_or_below, path_cmp};
@@ -103,9 +105,9 @@ pub(crate) fn unchanged(now: &Meta, then: &Meta, kind: EntryKind) -> bool {
     kind == EntryKind::Dir || (now.size == then.size && now.nlink == then.nlink)
 }
 
-/// Whether the state directory may keep block hashes of an entry.
-pub fn is_large(entry: &Entry) -> bool {
-    entry.meta.kind == EntryKind::File && entry.meta.size >= TRACKED_MIN
+/// Whether the state directory may keep hashes of an entry's blocks or subchunks.
+pub fn may_have_hashes(entry: &Entry) -> bool {
+    entry.meta.kind == EntryKind::File && may_be_patched(&entry.path, entry.meta.size)
 }
 
 /// The side of a comparison that has the next path.
@@ -366,8 +368,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
             holder.is_none() && seen.meta.kind == EntryKind::File && stored.meta.kind == EntryKind::File;
         if is_and_was_file {
             self.count_times(&seen.meta, &stored.meta);
-            let may_be_patched = !self.all && is_large(&stored) && seen.meta.size >= TRACKED_MIN;
-            if may_be_patched {
+            if !self.all && may_have_hashes(&stored) && may_be_patched(&seen.path, seen.meta.size) {
                 seen.former =
                     Some(Box::new(PreviousContent { extents: stored.extents.clone(), gone: self.gone.clone() }));
             }
@@ -391,7 +392,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
     /// The change that repeats an unchanged file's entry with its form.
     fn put_form(&mut self, mut seen: ScannedEntry, stored: Entry) -> EntryChange {
         self.counts.again += 1;
-        if is_large(&stored) {
+        if may_have_hashes(&stored) {
             self.large_kept.push(stored.extents.mark());
         }
         let stored = Arc::new(stored);
@@ -405,7 +406,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
 
     /// Keeps an entry of the base. Only a full layer needs a line for that.
     fn stays(&mut self, stored: Entry) -> Option<EntryChange> {
-        if is_large(&stored) {
+        if may_have_hashes(&stored) {
             self.large_kept.push(stored.extents.mark());
         }
         if self.whole { Some(EntryChange::Keep(stored)) } else { None }

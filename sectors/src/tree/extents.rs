@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::fsx;
+use crate::limits::CHUNK_MIN;
 use crate::system::{free_space, scratch};
 
 /// Extents that stay in memory: 1.8 MB.
@@ -161,7 +162,7 @@ impl Extents {
         spilled.chain(self.rest.iter().filter_map(sector_of))
     }
 
-    fn content_hash(&self) -> blake3::Hash {
+    pub(crate) fn content_hash(&self) -> blake3::Hash {
         let mut hash = self.spilled.as_ref().map(|spilled| spilled.content.clone()).unwrap_or_default();
         for extent in &self.rest {
             hash_content(&mut hash, extent);
@@ -181,6 +182,20 @@ impl Extents {
         }
         let hash = self.content_hash();
         u64::from_le_bytes(std::array::from_fn(|i| hash.as_bytes()[i]))
+    }
+
+    /// Whether the content is divided at other places than the chunker would choose. That cuts a short chunk only where
+    /// data ends. A spilled list is not read, and counts as patched.
+    pub fn has_patches(&self) -> bool {
+        let is_patch = |pair: &[Extent; 2]| match pair {
+            [Extent::Data { len, .. }, Extent::Data { .. }] => *len < CHUNK_MIN as u64,
+            _ => false,
+        };
+        self.spilled.is_some() || self.rest.array_windows().any(is_patch)
+    }
+
+    pub(crate) fn count_in_memory(&self) -> usize {
+        self.rest.len()
     }
 
     /// All extents, unless some were spilled.

@@ -1,7 +1,8 @@
 //! The packer finds duplicate chunks by a local index. That index is only a cache: it lacks the chunks that a prune, a
 //! full backup or another node has stored, and after a recovery all. This module fills it from catalogs.
 //!
-//! A node indexes only its own sources: another node's catalogs may take gigabytes. Of those it reads only the layers
+//! A node indexes only its own sources: another node's catalogs may take gigabytes, so
+//! [that node is asked](super::remote_index) instead. Of its own it reads only the layers
 //! that name a sector which the index does not cover (decision 0412). A missing chunk only costs space. A chunk in a
 //! sector without a copy would cost data, so the index is opened without those.
 

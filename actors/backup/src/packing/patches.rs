@@ -12,6 +12,7 @@ use zoneward_model::planning::rotation::WholeBackupFinder;
 use zoneward_sectors::dedup::blocks;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::scan::diff::may_have_hashes;
 use zoneward_zone::Zone;
 use zoneward_zone::home::{StateDir, files};
 
@@ -43,7 +44,7 @@ fn marks_for_absent(zone: &Zone, source: SourceId) -> Vec<u64> {
         let opener = zone.opener();
         // Without the catalog, the next backup to that disk stores whole chunks.
         let entries = zone.catalogs(&opener).entries(&task.layers).into_iter().flatten().map_while(Result::ok);
-        marks.extend(entries.filter(|e| e.meta.size >= blocks::TRACKED_MIN).map(|e| e.extents.mark()));
+        marks.extend(entries.filter(may_have_hashes).map(|e| e.extents.mark()));
     }
     marks
 }

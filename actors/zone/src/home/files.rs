@@ -196,7 +196,7 @@ table! {
     CATALOGS = "catalogs/", Then, unsynced(), unreadable(Empty), initial();
     /// The chunk index, a cache with checksums, and temporary files.
     INDEX = "index/", Then, unreadable(Empty), initial();
-    /// A cache of block hashes of large files that change in place, with a folder for each source (decision 0140).
+    /// A cache of block hashes and subchunk lists of files that are patched, with a folder for each source (decision 0140).
     BLOCKS = "blocks/", Then, unsynced(), unreadable(Empty);
     /// The targets that take no long sectors, as last seen.
     SHORT_TARGETS = "short-targets.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);

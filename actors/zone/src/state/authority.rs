@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use zoneward_model::commands::Command;
 use zoneward_model::planning::gate::WorkRequest;
 use zoneward_model::records::{Head, State};
-use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
+use zoneward_sectors::ids::{CopyId, Digest, NodeId, SectorId, SourceId};
 use zoneward_sectors::keys::zone_keys::ZoneSecret;
 
 use crate::errors::ZoneError;
@@ -24,6 +25,14 @@ pub enum DryRunDepth {
     Offline,
     /// It also tries new targets, credentials and databases.
     Online,
+}
+
+/// Where a node has stored a chunk: a range of a sector's tar stream.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct StoredChunk {
+    pub sector: SectorId,
+    pub offset: u64,
+    pub len: u32,
 }
 
 /// Keeps the zone's state and takes commands for it.
@@ -88,6 +97,11 @@ pub trait Authority: Send + Sync {
     /// Signatures of the newest head, in base64, by those of these nodes that answer and know it.
     fn cosigned(&self, _: &[NodeId], _: &Head) -> Vec<(NodeId, String)> {
         Vec::new()
+    }
+
+    /// For each of these nodes that answers, what its chunk index has for each fingerprint.
+    fn find_chunks(&self, _: &[NodeId], _fingerprints: &[Digest]) -> BTreeMap<NodeId, Vec<Option<StoredChunk>>> {
+        BTreeMap::new()
     }
 
     /// Gets a secret of the zone from a node that holds it; `None` if this authority has no links to ask over.

@@ -161,7 +161,7 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         let extents = self.take_extents();
         let mut first_reading = None;
         if let Some(current) = &mut self.current {
-            current.tracker.end(large.tracking, &extents, end.error.is_none());
+            current.tracker.end(large.tracking, &extents, &end, &shared.hasher);
             first_reading = current.first_reading.take();
         }
         if let Some(error) = end.error {

@@ -14,35 +14,39 @@ const MIB: usize = 1 << 20;
 const LEN: usize = 10 * MIB;
 
 /// One large file, and the versions of it that are kept.
-struct History {
+pub(super) struct History {
     dir: tempfile::TempDir,
     name: &'static str,
     shelf: Shelf,
-    kept: Vec<(LayerId, Vec<u8>)>,
+    pub kept: Vec<(LayerId, Vec<u8>)>,
 }
 
 impl History {
     fn new(name: &'static str) -> Self {
+        Self::of(name, &noise(0, LEN))
+    }
+
+    pub fn of(name: &'static str, content: &[u8]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let shelf = Shelf { blocks: Some(dir.path().join("blocks")), ..Shelf::new(23) };
         fs::create_dir(dir.path().join("src")).unwrap();
         let mut history = Self { dir, name, shelf, kept: Vec::new() };
-        fs::write(history.path(), noise(0, LEN)).unwrap();
+        fs::write(history.path(), content).unwrap();
         history.back_up();
         history
     }
 
     /// From here on a few extents count as many: they go to temporary files, and fill several parts.
-    fn make_lists_long(&mut self) {
+    pub fn make_lists_long(&mut self) {
         self.shelf.table = SectorTable::new(ExtentsSpill { dir: self.dir.path().into(), memory_max: 7 });
         self.shelf.bounds.listed = 50;
     }
 
-    fn path(&self) -> PathBuf {
+    pub fn path(&self) -> PathBuf {
         self.dir.path().join("src").join(self.name)
     }
 
-    fn write(&self, at: usize, bytes: &[u8]) {
+    pub fn write(&self, at: usize, bytes: &[u8]) {
         self.file().write_all_at(bytes, at as u64).unwrap();
     }
 
@@ -50,17 +54,17 @@ impl History {
         fs::File::options().write(true).open(self.path()).unwrap()
     }
 
-    fn hashes(&self) -> Vec<PathBuf> {
+    pub fn hashes(&self) -> Vec<PathBuf> {
         let dir = self.dir.path().join("blocks").join(SOURCE.to_string());
         crate::fsx::list(&dir).unwrap().into_iter().map(|name| dir.join(name)).collect()
     }
 
     /// Returns the new bytes.
-    fn back_up(&mut self) -> usize {
+    pub fn back_up(&mut self) -> usize {
         self.back_up_without(&[])
     }
 
-    fn back_up_without(&mut self, gone: &[u32]) -> usize {
+    pub fn back_up_without(&mut self, gone: &[u32]) -> usize {
         // Changes within one tick of the clock have the same times.
         let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(self.shelf.parts.len() as u64);
         self.file().set_modified(time).unwrap();
@@ -75,7 +79,7 @@ impl History {
         self.shelf.entries(&[layer]).pop().unwrap().extents
     }
 
-    fn newest(&self) -> Vec<Extent> {
+    pub fn newest(&self) -> Vec<Extent> {
         self.extents(self.kept.last().unwrap().0).to_vec().unwrap()
     }
 
@@ -92,7 +96,7 @@ impl History {
     }
 
     /// Empties the chosen sectors, oldest version first. Returns the bytes that were alive in them, and those written.
-    fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
+    pub fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
         let (old, table, mut alive) = (self.sealed(), self.shelf.table.clone(), LiveContent::default());
         let leaves: HashSet<u32> = old.sectors.keys().filter(|_| chosen()).map(|id| table.number(*id)).collect();
         for (layer, _) in &self.kept {
@@ -118,13 +122,13 @@ impl History {
     }
 
     /// Reads the newest version.
-    fn read(&self) -> Vec<u8> {
+    pub fn read(&self) -> Vec<u8> {
         joined(SequentialFileReader::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20))
     }
 
     /// Reads each version in order, and restores it over the one before.
     #[track_caller]
-    fn check(&self, context: &str) {
+    pub fn check(&self, context: &str) {
         let out = tempfile::tempdir().unwrap();
         for (i, (layer, model)) in self.kept.iter().enumerate() {
             let pieces = SequentialFileReader::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
@@ -141,7 +145,7 @@ fn joined(pieces: SequentialFileReader) -> Vec<u8> {
 }
 
 /// Numbers below a bound, from a seed.
-fn dice(seed: u64) -> impl FnMut(usize) -> usize {
+pub(super) fn dice(seed: u64) -> impl FnMut(usize) -> usize {
     let mut stream = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
     move |bound| {
         let mut bytes = [0; 8];

@@ -8,6 +8,9 @@ const IN_PLACE: &str = "img raw qcow qcow2 vmdk vdi vhd vhdx avhdx hds pst ost h
 /// Extensions of uncompressed pictures, sounds and arrays of numbers.
 const SAMPLES: &str = "bmp tif tiff ppm pgm pnm tga psd exr dcm nii fits wav aif aiff au pcm yuv npy h5";
 
+/// Extensions of documents that are archives of their text and pictures. An edit changes only some of the members.
+const DOCUMENTS: &str = "docx xlsx pptx docm xlsm odt ods odp odg doc xls ppt pages numbers";
+
 /// The content that an extension promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpectedContent {
@@ -86,6 +89,15 @@ fn has_ending_among(path: &[u8], list: &str) -> bool {
 
 pub fn is_named_in_place(path: &[u8]) -> bool {
     has_ending_among(path, IN_PLACE)
+}
+
+pub(crate) fn is_named_document(path: &[u8]) -> bool {
+    has_ending_among(path, DOCUMENTS)
+}
+
+/// Whether it is named like a picture, a recording or a compressed archive. Those are rarely edited.
+pub(crate) fn is_named_finished(path: &[u8]) -> bool {
+    matches!(promised(path), Some(ExpectedContent::Signature | ExpectedContent::Noise)) && !is_named_document(path)
 }
 
 pub(crate) fn holds_samples(path: &[u8]) -> bool {

@@ -20,6 +20,7 @@ pub struct FileVersion {
     /// A hash of the content. A file that no backup has read yet has none.
     content: Option<u64>,
     has_holes: bool,
+    has_patches: bool,
     pub(super) promise: Option<ExpectedContent>,
     /// Its name is that of an uncompressed picture, sound or array.
     pub(super) holds_samples: bool,
@@ -34,6 +35,7 @@ impl FileVersion {
             form: entry.form.clone(),
             content: (!entry.extents.is_empty()).then(|| entry.extents.mark()),
             has_holes: sums.data_len < sums.len,
+            has_patches: entry.extents.has_patches(),
             promise: promised(&entry.path),
             holds_samples: holds_samples(&entry.path),
         }
@@ -58,7 +60,7 @@ impl FileVersion {
             return true;
         }
         // A full backup cuts a patched file at other places, and so changes the hash of its content.
-        let may_be_patched = self.size >= TRACKED_MIN && !self.is_media();
+        let may_be_patched = self.has_patches || other.has_patches || (self.size >= TRACKED_MIN && !self.is_media());
         let is_hash_decisive = self.content.is_some() && other.content.is_some() && !may_be_patched;
         let has_same_form = match self.form.is_complete() && other.form.is_complete() {
             true => {

@@ -44,7 +44,7 @@ pub struct ScannedEntry {
     pub had_base: bool,
     /// The entry of the last backup, if the new catalog needs no base. It is kept if the file cannot be read.
     pub line: Option<Arc<Entry>>,
-    /// The content in the last backup, if the file was and is large enough for block hashes.
+    /// The content in the last backup, if the file may be stored as patches.
     pub former: Option<Box<PreviousContent>>,
     /// The entry of the last backup, if the file is unchanged and [lacks its form](Entry::lacks_form). Only the first
     /// bytes are read then, and the stored content is kept.
@@ -64,7 +64,7 @@ enum Place {
     Remote(Vec<u8>),
 }
 
-/// The stored content of a large file that has changed since.
+/// The stored content of a file that has changed since.
 #[derive(Debug)]
 pub struct PreviousContent {
     pub extents: Extents,

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
-use zoneward_sectors::scan::diff::Differ;
+use zoneward_sectors::scan::diff::{Differ, RelatedFiles, may_have_hashes};
 use zoneward_sectors::scan::walk::WalkItem;
 use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::errors::ZoneError;
@@ -96,8 +96,10 @@ pub(crate) fn survey_by<W: Iterator<Item = WalkItem>>(
     stop: &Arc<AtomicBool>,
 ) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
     let relies_on = Arc::new(Mutex::new(BTreeSet::new()));
+    let related = Arc::new(Mutex::new(RelatedFiles::default()));
     let entries = {
         let relies_on = relies_on.clone();
+        let related = related.clone();
         let mut last = None;
         let stop = stop.clone();
         // A source without changes would not notice the stop otherwise.
@@ -106,7 +108,11 @@ pub(crate) fn survey_by<W: Iterator<Item = WalkItem>>(
             false => entry,
         };
         base.map(until_stopped).inspect(move |entry| {
-            for sector in entry.iter().flat_map(|e| e.extents.sectors()) {
+            let Ok(entry) = entry else { return };
+            if may_have_hashes(entry) {
+                related.lock().note(entry);
+            }
+            for sector in entry.extents.sectors() {
                 // Neighbours are stored together.
                 if last.replace(sector) != Some(sector) {
                     relies_on.lock().insert(sector);
@@ -134,6 +140,7 @@ pub(crate) fn survey_by<W: Iterator<Item = WalkItem>>(
         changes: (total <= KEEP_MAX).then_some(kept),
         any_change: total > 0,
         gone_files: std::mem::take(&mut scan.gone_files),
+        related: if total > 0 { std::mem::take(&mut *related.lock()) } else { RelatedFiles::default() },
         newly_out: scan.newly_out.take(),
         relies_on: std::mem::take(&mut *relies_on.lock()),
         ..Survey::default()

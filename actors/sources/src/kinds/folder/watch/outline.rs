@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use zoneward_model::records::Layer;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
 use zoneward_sectors::ids::LayerId;
-use zoneward_sectors::scan::diff::is_large;
+use zoneward_sectors::scan::diff::may_have_hashes;
 use zoneward_sectors::scan::walk::{PathSelection, ScanScope};
 use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_zone::Zone;
@@ -70,7 +70,7 @@ impl CatalogTally {
         if e.meta.kind == EntryKind::File {
             self.bytes = self.bytes.wrapping_add(sign.wrapping_mul(e.meta.size as i64));
         }
-        if is_large(e) {
+        if may_have_hashes(e) {
             *self.large.entry(e.extents.mark()).or_default() += sign;
         }
     }

@@ -1,0 +1,109 @@
+//! Chooses how a file is compared with its former content, and what is cached for the next comparison.
+//!
+//! | the file | is compared by | from |
+//! | --- | --- | --- |
+//! | a disk image or a database | blocks | its first backup |
+//! | text or a document | subchunks | its first backup, if it was modified recently |
+//! | another large file that keeps its length | blocks | its first change |
+//! | any other | subchunks | its first change |
+//!
+//! Photos, videos and archives below [`TRACKED_MIN`] are never compared, and files that stay as they are get no cache.
+
+use std::fs::File;
+use std::sync::atomic::Ordering;
+
+use super::PackContext;
+use super::patch::{Patcher, ShiftMatcher};
+use super::tracking::{BlockHashMode, BlockTracking, is_written_in_place};
+use crate::dedup::blocks::{BlockHashes, TRACKED_MIN, may_be_patched};
+use crate::dedup::subchunks::{self, SubchunkCutter, SubchunkList};
+use crate::limits::SMALL_FILE_MAX;
+use crate::ransomware::content_profile::is_named_document;
+use crate::scan::walk::{PreviousContent, ScannedEntry};
+
+/// One backup of a source writes at most this many bytes of subchunk lists for files that were not seen to change.
+const GUESSED_LISTS_MAX: u64 = 32 << 20;
+
+pub(super) enum Comparer<'a> {
+    Blocks(Patcher<'a>),
+    Subchunks(ShiftMatcher<'a>, SubchunkCutter<'a>),
+}
+
+pub(super) struct Comparison<'a> {
+    pub comparer: Option<Comparer<'a>>,
+    pub tracking: BlockTracking,
+    /// Makes the file's subchunk list, if the comparer does not.
+    pub lister: Option<SubchunkCutter<'a>>,
+}
+
+/// What the first stage knows of a file that it has opened.
+pub(super) struct FileTraits<'f> {
+    pub file: &'f File,
+    pub len: u64,
+    pub has_holes: bool,
+    pub is_text: bool,
+}
+
+/// Whether a file is read by the first stage, and not in a batch.
+pub(super) fn is_read_alone(shared: &PackContext<'_>, seen: &ScannedEntry) -> bool {
+    if seen.len_to_read() >= SMALL_FILE_MAX {
+        return true;
+    }
+    let may_be_compared =
+        shared.blocks.is_some() && seen.formless.is_none() && may_be_patched(&seen.path, seen.meta.size);
+    // Documents are compressed already, so they lose nothing by having frames of their own.
+    may_be_compared && (seen.former.is_some() || (is_named_document(&seen.path) && is_likely_to_change(shared, seen)))
+}
+
+fn is_likely_to_change(shared: &PackContext<'_>, seen: &ScannedEntry) -> bool {
+    seen.meta.mtime >= shared.settings.recent_after && shared.guessed_lists.load(Ordering::Relaxed) < GUESSED_LISTS_MAX
+}
+
+impl<'a> Comparison<'a> {
+    pub fn choose(shared: &'a PackContext<'a>, seen: &'a ScannedEntry, traits: &FileTraits<'_>) -> Self {
+        let FileTraits { file, len, has_holes, is_text } = *traits;
+        let mut chosen = Self { comparer: None, tracking: BlockTracking::Never, lister: None };
+        let Some(dir) = shared.blocks.as_deref() else { return chosen };
+        let former = seen.former.as_deref();
+        let is_active = former.is_some() || is_likely_to_change(shared, seen);
+        if !may_be_patched(&seen.path, len) || (!is_active && len < TRACKED_MIN) {
+            return chosen;
+        }
+        let hashes = former.and_then(|former| BlockHashes::open(dir, former.extents.mark()));
+        let is_in_place = is_written_in_place(&seen.path, file, has_holes);
+        let may_have_list = !is_in_place && len <= subchunks::FILE_LEN_MAX;
+        let load = |former: &PreviousContent| SubchunkList::load(dir, &former.extents, len, &shared.hasher);
+        let list = if may_have_list { former.and_then(load) } else { None };
+        let keeps_len = former.is_some_and(|former| former.extents.sums().len == len);
+        let is_edited = is_text || is_named_document(&seen.path);
+        let may_have_shifted = former.is_some() && hashes.is_none() && (!keeps_len || len < TRACKED_MIN);
+        let gets_list = may_have_list && is_active && (list.is_some() || is_edited || may_have_shifted);
+
+        let cutter = || SubchunkCutter::new(&shared.chunker, &shared.hasher, len, list.as_ref());
+        if let Some((former, list)) = former.zip(list.as_ref())
+            && let Some(matcher) = ShiftMatcher::new(shared, former, list)
+        {
+            chosen.comparer = Some(Comparer::Subchunks(matcher, cutter()));
+            return chosen;
+        }
+        if shared.settings.hashing == BlockHashMode::Kept {
+            if gets_list {
+                chosen.lister = Some(cutter());
+                if former.is_none() {
+                    shared.guessed_lists.fetch_add(SubchunkList::space_for(len), Ordering::Relaxed);
+                }
+            } else if hashes.is_some() || is_in_place {
+                chosen.tracking = BlockTracking::Always;
+            } else if let Some(former) = former {
+                chosen.tracking = BlockTracking::IfChanged(former.extents.mark());
+            }
+        }
+        // A new file that only resembles a stored one is better stored as an ordinary member.
+        if let Some(former) = former
+            && (seen.had_base || keeps_len || hashes.is_some())
+        {
+            chosen.comparer = Some(Comparer::Blocks(Patcher::new(shared, former, hashes, chosen.tracking)));
+        }
+        chosen
+    }
+}
