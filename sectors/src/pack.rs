@@ -428,7 +428,8 @@ impl PackContext<'_> {
     /// were any.
     fn ask_other_nodes(&self, fingerprints: impl Iterator<Item = [u8; 32]>) -> bool {
         let Some(remote) = &self.settings.remote_index else { return false };
-        let found = remote.find(&Vec::from_iter(fingerprints));
+        let mut found = remote.find(&Vec::from_iter(fingerprints));
+        found.retain(|(_, place)| !self.settings.meagre.contains(&place.sector));
         // If the index cannot be written, the last stage reports that.
         !found.is_empty() && found.into_iter().all(|(fingerprint, place)| self.index.insert(fingerprint, place).is_ok())
     }

@@ -1,7 +1,6 @@
 //! A node that makes a backup asks the others where they have stored its new chunks. Each answers from its own chunk
 //! index, with a location or `null` for each fingerprint.
 
-use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -17,8 +16,8 @@ use zoneward_zone::state::authority::StoredChunk;
 use crate::handler::{alive, question};
 use crate::node::RunningNode;
 
-/// Long enough for a sleeping disk to wake up.
-const ASK: Duration = Duration::from_secs(10);
+/// The backup waits this long for a node that has just gone offline.
+const ASK: Duration = Duration::from_secs(2);
 
 pub struct ChunksHandler(pub Weak<RunningNode>);
 
@@ -57,9 +56,9 @@ pub(crate) fn ask(
     node: &RunningNode,
     nodes: &[NodeId],
     fingerprints: &[Digest],
-) -> BTreeMap<NodeId, Vec<Option<StoredChunk>>> {
-    let Ok(body) = serde_json::to_vec(fingerprints) else { return BTreeMap::new() };
+) -> Vec<Vec<Option<StoredChunk>>> {
+    let Ok(body) = serde_json::to_vec(fingerprints) else { return Vec::new() };
     let linked = Vec::from_iter(nodes.iter().copied().filter(|id| node.cluster.endpoint().linked_at(*id).is_some()));
     let answers = node.cluster.ask_all(&linked, kind::CHUNKS, &body, ASK);
-    answers.into_iter().filter_map(|(id, answer)| Some((id, serde_json::from_slice(&answer.ok()?).ok()?))).collect()
+    answers.into_iter().filter_map(|(_, answer)| serde_json::from_slice(&answer.ok()?).ok()).collect()
 }

@@ -88,7 +88,7 @@ impl Authority for RunningNode {
         crate::calls::cosign::ask(self, nodes, head)
     }
 
-    fn find_chunks(&self, nodes: &[NodeId], fingerprints: &[Digest]) -> BTreeMap<NodeId, Vec<Option<StoredChunk>>> {
+    fn find_chunks(&self, nodes: &[NodeId], fingerprints: &[Digest]) -> Vec<Vec<Option<StoredChunk>>> {
         crate::calls::chunks::ask(self, nodes, fingerprints)
     }
 

@@ -41,7 +41,7 @@ pub struct ChunkLocation {
 
 /// The chunk indexes of the zone's other nodes.
 pub trait RemoteIndex: std::fmt::Debug + Send + Sync {
-    /// The locations of some of these chunks. New data may rely on each of them.
+    /// The locations of some of these chunks.
     fn find(&self, fingerprints: &[[u8; 32]]) -> Vec<([u8; 32], ChunkLocation)>;
 }
 

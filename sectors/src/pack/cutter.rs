@@ -20,7 +20,7 @@ use crate::dedup::subchunks::SubchunkCutter;
 use crate::format::leaves::ChunkHash;
 use crate::format::pax::{self, SparseMap};
 use crate::fsx;
-use crate::limits::CHUNK_MAX;
+use crate::limits::{CHUNK_MAX, SMALL_FILE_MAX};
 use crate::page_cache::DropBehind;
 use crate::ransomware::content_profile::ProfileReader;
 
@@ -254,6 +254,11 @@ impl<I> ContentCutter<'_, '_, I> {
         let len = cut.used - cut.tail;
         let at = self.sent;
         let CutBuffer { buf, mut parts, .. } = cut;
+        // A small file that shares nothing is an ordinary member, which needs no catalog.
+        let is_small = self.large.stored < SMALL_FILE_MAX && self.large.stored == self.large.meta.size;
+        if is_small && end.is_some() && matches!(parts[..], [PiecePart::Data(..)]) {
+            self.mode = StoreMode::Whole;
+        }
         if at == 0 && self.mode == StoreMode::Whole && self.starts_with_known(&buf, &mut parts) {
             self.mode = StoreMode::Extents;
         }

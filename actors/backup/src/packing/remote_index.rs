@@ -27,14 +27,24 @@ struct OtherNodes {
     table: SectorTable,
     /// The sectors that new data may rely on.
     usable: BTreeSet<SectorId>,
-    asking: Mutex<Asking>,
+    nodes: Vec<NodeId>,
+    misses: Mutex<Misses>,
 }
 
-struct Asking {
-    /// The nodes that have not failed to answer.
-    nodes: Vec<NodeId>,
-    last_found: Instant,
-    wasted: Duration,
+/// The questions since the last one that found something.
+struct Misses {
+    since: Instant,
+    took: Duration,
+}
+
+impl Misses {
+    fn none() -> Self {
+        Self { since: Instant::now(), took: Duration::ZERO }
+    }
+
+    fn leave_time(&self) -> bool {
+        self.took < WASTED_MIN + self.since.elapsed() / WASTED_SHARE
+    }
 }
 
 impl std::fmt::Debug for OtherNodes {
@@ -64,9 +74,14 @@ pub(super) fn open(zone: &Zone, group: &SectorGroup) -> Option<Arc<dyn RemoteInd
         let is_readable = it.has_key && it.stored_on.iter().any(|target| !absent.contains(target));
         it.is_content && !it.write_only && is_readable && it.stored_on.len() >= copies
     });
-    let asking = Asking { nodes: Vec::from_iter(nodes), last_found: Instant::now(), wasted: Duration::ZERO };
-    let table = zone.table().clone();
-    Some(Arc::new(OtherNodes { authority: zone.authority().clone(), state, table, usable, asking: Mutex::new(asking) }))
+    Some(Arc::new(OtherNodes {
+        authority: zone.authority().clone(),
+        state,
+        table: zone.table().clone(),
+        usable,
+        nodes: Vec::from_iter(nodes),
+        misses: Mutex::new(Misses::none()),
+    }))
 }
 
 impl OtherNodes {
@@ -78,30 +93,23 @@ impl OtherNodes {
 
 impl RemoteIndex for OtherNodes {
     fn find(&self, fingerprints: &[[u8; 32]]) -> Vec<([u8; 32], ChunkLocation)> {
-        let nodes = {
-            let asking = self.asking.lock();
-            let has_time = asking.wasted < WASTED_MIN + asking.last_found.elapsed() / WASTED_SHARE;
-            if fingerprints.is_empty() || asking.nodes.is_empty() || !has_time {
-                return Vec::new();
-            }
-            asking.nodes.clone()
-        };
+        if fingerprints.is_empty() || !self.misses.lock().leave_time() {
+            return Vec::new();
+        }
         let begun = Instant::now();
-        let answers = self.authority.find_chunks(&nodes, &Vec::from_iter(fingerprints.iter().copied().map(Digest)));
+        let answers =
+            self.authority.find_chunks(&self.nodes, &Vec::from_iter(fingerprints.iter().copied().map(Digest)));
         let mut found = Vec::new();
-        for (fingerprint, chunk) in answers.values().flat_map(|answer| fingerprints.iter().zip(answer)) {
+        for (fingerprint, chunk) in answers.iter().flat_map(|answer| fingerprints.iter().zip(answer)) {
             if let Some(chunk) = chunk.filter(|chunk| self.is_usable(chunk)) {
                 let sector = self.table.number(chunk.sector);
                 found.push((*fingerprint, ChunkLocation { sector, offset: chunk.offset, len: chunk.len }));
             }
         }
-        let mut asking = self.asking.lock();
-        asking.nodes.retain(|node| answers.contains_key(node));
         if found.is_empty() {
-            asking.wasted += begun.elapsed();
+            self.misses.lock().took += begun.elapsed();
         } else {
-            asking.last_found = Instant::now();
-            asking.wasted = Duration::ZERO;
+            *self.misses.lock() = Misses::none();
         }
         found
     }

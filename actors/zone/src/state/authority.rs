@@ -100,8 +100,8 @@ pub trait Authority: Send + Sync {
     }
 
     /// For each of these nodes that answers, what its chunk index has for each fingerprint.
-    fn find_chunks(&self, _: &[NodeId], _fingerprints: &[Digest]) -> BTreeMap<NodeId, Vec<Option<StoredChunk>>> {
-        BTreeMap::new()
+    fn find_chunks(&self, _: &[NodeId], _fingerprints: &[Digest]) -> Vec<Vec<Option<StoredChunk>>> {
+        Vec::new()
     }
 
     /// Gets a secret of the zone from a node that holds it; `None` if this authority has no links to ask over.

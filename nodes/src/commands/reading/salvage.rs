@@ -249,7 +249,7 @@ fn report_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
 fn report_sum(out: Out, found: &SalvageReport) -> i32 {
     out.say(t!("salvaged from the sectors: {}, {}", plural(found.files, "file", "files"), bytes(found.bytes)));
     out.warn(
-        "recovery points, hard links, duplicate files and changes within large files can only be restored with a \
+        "recovery points, hard links, duplicate files and small changes in files can only be restored with a \
          file list. Without it they are missing or outdated, as is any file whose newest version is destroyed. \
          Deleted files may reappear",
     );

@@ -16,7 +16,7 @@ use crate::tree::extents::Extents;
 /// Opening a sector takes about as long as reading this many bytes.
 const OPENING_COST: u64 = 512 << 10;
 /// The limit of a file's overhead is this share of its data, plus what eight sectors cost.
-const OVERHEAD_PERCENT: u64 = 60;
+const OVERHEAD_PERCENT: u64 = 50;
 const OVERHEAD_MIN: u64 = 8 * OPENING_COST;
 /// The overhead is brought below its limit by a third, but by at most this many bytes. Without such a margin, the same
 /// patches would be stored again each night.

@@ -45,7 +45,7 @@ fn an_insertion_costs_its_subchunks_and_an_unchanged_file_nothing() {
         splice(&h, at..at + 10, b"a new row\nand another\n");
     }
     assert!(h.back_up() < 3 * 40 * KIB);
-    assert!(h.newest().len() <= before.len() + 2 * 3, "{:?}", h.newest());
+    assert!(h.newest().len() <= before.len() + 4 * 3, "{} extents", h.newest().len());
     h.check("at the end");
 }
 

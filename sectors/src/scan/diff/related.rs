@@ -60,14 +60,17 @@ fn series_of(path: &[u8]) -> u64 {
 /// The files of a base that new files may have come from.
 #[derive(Debug, Default)]
 pub struct RelatedFiles {
-    /// The largest patched files, by their size and a serial number.
-    patched: BTreeMap<(u64, u64), StoredFile>,
+    /// The files that may be patched. The first ones make way for more.
+    patched: BTreeMap<Rank, StoredFile>,
     patched_weight: usize,
     serial: u64,
     /// The newest file of each series.
     newest: HashMap<u64, StoredFile>,
     newest_weight: usize,
 }
+
+/// Whether a file surely has patches, its size, and a serial number.
+type Rank = (bool, u64, u64);
 
 #[derive(PartialEq, Eq, Hash)]
 enum Likeness {
@@ -88,8 +91,10 @@ impl Likeness {
 impl RelatedFiles {
     /// Takes a file that [may have hashes](super::may_have_hashes).
     pub fn note(&mut self, entry: &Entry) {
-        if entry.extents.has_patches() {
-            self.note_patched(StoredFile::of(entry));
+        let has_patches = entry.extents.has_patches();
+        // A file that has grown may have only long extents, but those are from several backups.
+        if has_patches || entry.extents.sectors().min() != entry.extents.sectors().max() {
+            self.note_patched(StoredFile::of(entry), has_patches);
         }
         let is_numbered = entry.path.iter().any(u8::is_ascii_digit);
         if is_numbered && entry.meta.size >= SMALL_FILE_MAX && !is_named_finished(&entry.path) {
@@ -97,10 +102,10 @@ impl RelatedFiles {
         }
     }
 
-    fn note_patched(&mut self, file: StoredFile) {
+    fn note_patched(&mut self, file: StoredFile, has_patches: bool) {
         self.patched_weight += file.weight();
         self.serial += 1;
-        self.patched.insert((file.meta.size, self.serial), file);
+        self.patched.insert((has_patches, file.meta.size, self.serial), file);
         while self.patched_weight > WEIGHT_MAX
             && let Some((_, smallest)) = self.patched.pop_first()
         {
@@ -139,7 +144,7 @@ impl RelatedFiles {
         })
     }
 
-    fn origin_of(&self, seen: &ScannedEntry, alike: &HashMap<Likeness, (u64, u64)>) -> Option<&StoredFile> {
+    fn origin_of(&self, seen: &ScannedEntry, alike: &HashMap<Likeness, Rank>) -> Option<&StoredFile> {
         let meta = &seen.meta;
         if meta.kind != EntryKind::File || seen.formless.is_some() || !may_be_patched(&seen.path, meta.size) {
             return None;
