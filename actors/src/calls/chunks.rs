@@ -52,11 +52,7 @@ fn look_up(node: &RunningNode, asked: &[Digest]) -> std::io::Result<Vec<u8>> {
 }
 
 /// The answers of those nodes that are linked with this one, and know the question.
-pub(crate) fn ask(
-    node: &RunningNode,
-    nodes: &[NodeId],
-    fingerprints: &[Digest],
-) -> Vec<Vec<Option<StoredChunk>>> {
+pub(crate) fn ask(node: &RunningNode, nodes: &[NodeId], fingerprints: &[Digest]) -> Vec<Vec<Option<StoredChunk>>> {
     let Ok(body) = serde_json::to_vec(fingerprints) else { return Vec::new() };
     let linked = Vec::from_iter(nodes.iter().copied().filter(|id| node.cluster.endpoint().linked_at(*id).is_some()));
     let answers = node.cluster.ask_all(&linked, kind::CHUNKS, &body, ASK);

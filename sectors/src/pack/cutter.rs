@@ -259,7 +259,7 @@ impl<I> ContentCutter<'_, '_, I> {
         if is_small && end.is_some() && matches!(parts[..], [PiecePart::Data(..)]) {
             self.mode = StoreMode::Whole;
         }
-        if at == 0 && self.mode == StoreMode::Whole && self.starts_with_known(&buf, &mut parts) {
+        if at == 0 && self.mode == StoreMode::Whole && self.starts_with_known(&buf, &mut parts)? {
             self.mode = StoreMode::Extents;
         }
         let whole = self.mode == StoreMode::Whole;
@@ -281,18 +281,21 @@ impl<I> ContentCutter<'_, '_, I> {
     }
 
     /// Whether one of the first chunks is stored already. Their hashes stay in `parts`, so that no worker repeats them.
-    fn starts_with_known(&self, buf: &[u8], parts: &mut [PiecePart]) -> bool {
+    fn starts_with_known(&mut self, buf: &[u8], parts: &mut [PiecePart]) -> Result<bool, PipelineClosed> {
         let mut at = 0;
         let mut new = Vec::new();
         for part in parts.iter_mut().take(LOOK_AHEAD) {
             let PiecePart::Data(len, hashed) = part else { continue };
             let hash = hashed.insert(ChunkHash::of(&self.shared.fingerprint_key, &buf[at..at + *len]));
+            if at == 0 {
+                self.out.await_duplicate(hash.fingerprint)?;
+            }
             at += *len;
             if self.shared.index.lookup(&hash.fingerprint, *len as u64).is_some() {
-                return true;
+                return Ok(true);
             }
             new.push(hash.fingerprint);
         }
-        self.shared.ask_other_nodes(new.into_iter())
+        Ok(self.shared.ask_other_nodes(new.into_iter()))
     }
 }

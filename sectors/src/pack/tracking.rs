@@ -69,7 +69,10 @@ impl HashTracker {
     pub fn end(&mut self, tracking: BlockTracking, extents: &Extents, end: &LargeEnd, hasher: &BlockHasher) {
         let shares = std::mem::take(&mut self.shares);
         let hashes = self.hashes.take();
-        let Some(dir) = self.dir.as_ref().filter(|_| end.error.is_none()) else { return };
+        let Some(dir) = &self.dir else { return };
+        if end.error.is_some() {
+            return;
+        }
         let written = match (hashes, &end.subchunks, tracking) {
             (Some(_), _, BlockTracking::IfChanged(former_mark)) if former_mark == extents.mark() || !shares => return,
             (Some(hashes), _, _) => hashes.and_then(|hashes| hashes.keep(CacheKind::Blocks, extents.mark())),

@@ -57,6 +57,15 @@ fn the_first_change_of_a_dump_a_document_or_a_database_stores_little() {
 }
 
 #[test]
+fn copies_that_are_read_one_after_the_other_are_stored_once() {
+    let b = Bench::with_zone();
+    for n in 0..20 {
+        b.write(&format!("src/{n:02}.jpg"), noise(n / 2, 600 << 10));
+    }
+    assert!(night(&b) < 11 * 600);
+}
+
+#[test]
 fn old_files_and_photos_get_no_hashes() {
     let b = Bench::with_zone();
     b.write("src/photo.jpg", noise(1, 1 << 20));

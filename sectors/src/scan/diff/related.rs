@@ -152,7 +152,7 @@ impl RelatedFiles {
         let find = |likeness: &Likeness| self.patched.get(alike.get(likeness)?);
         let series = series_of(&seen.path);
         if seen.former.is_none() {
-            let in_series = || self.newest.get(&series).filter(|_| meta.size >= SMALL_FILE_MAX);
+            let in_series = || if meta.size >= SMALL_FILE_MAX { self.newest.get(&series) } else { None };
             return Likeness::all(meta, name_of(&seen.path)).iter().find_map(find).or_else(in_series);
         }
         // Another file was moved over this path, as when logs rotate. The inode alone may just have been used again.
