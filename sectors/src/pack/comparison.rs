@@ -15,11 +15,14 @@ use std::sync::atomic::Ordering;
 use super::PackContext;
 use super::patch::{Patcher, ShiftMatcher};
 use super::tracking::{BlockHashMode, BlockTracking, is_written_in_place};
+use crate::crypto::keyed_fingerprint;
 use crate::dedup::blocks::{BlockHashes, TRACKED_MIN, may_be_patched};
 use crate::dedup::subchunks::{self, SubchunkCutter, SubchunkList};
-use crate::limits::SMALL_FILE_MAX;
+use crate::fsx;
+use crate::limits::{CHUNK_MAX, SMALL_FILE_MAX};
 use crate::ransomware::content_profile::is_named_document;
 use crate::scan::walk::{PreviousContent, ScannedEntry};
+use crate::tree::entry::Extent;
 
 /// One backup of a source writes at most this many bytes of subchunk lists for files that were not seen to change.
 const GUESSED_LISTS_MAX: u64 = 32 << 20;
@@ -70,25 +73,25 @@ impl<'a> Comparison<'a> {
             return chosen;
         }
         let hashes = former.and_then(|former| BlockHashes::open(dir, former.extents.mark()));
-        let is_in_place = is_written_in_place(&seen.path, file, has_holes);
-        let may_have_list = !is_in_place && len <= subchunks::FILE_LEN_MAX;
-        let load = |former: &PreviousContent| SubchunkList::load(dir, &former.extents, len, &shared.hasher);
-        let list = if may_have_list { former.and_then(load) } else { None };
         let keeps_len = former.is_some_and(|former| former.extents.sums().len == len);
-        let is_edited = is_text || is_named_document(&seen.path);
-        let may_have_shifted = former.is_some() && hashes.is_none() && (!keeps_len || len < TRACKED_MIN);
-        let gets_list = may_have_list && is_active && (list.is_some() || is_edited || may_have_shifted);
-
-        let cutter = || SubchunkCutter::new(&shared.chunker, &shared.hasher, len, list.as_ref());
-        if let Some((former, list)) = former.zip(list.as_ref())
-            && let Some(matcher) = ShiftMatcher::new(shared, former, list)
-        {
-            chosen.comparer = Some(Comparer::Subchunks(matcher, cutter()));
-            return chosen;
-        }
+        // A journal can name a part of an extent only at its former position, so recovery points use no subchunks.
         if shared.settings.hashing == BlockHashMode::Kept {
-            if gets_list {
-                chosen.lister = Some(cutter());
+            let is_in_place = is_written_in_place(&seen.path, file, has_holes);
+            let may_have_list = !is_in_place && is_active && len <= subchunks::FILE_LEN_MAX;
+            let load = |former: &PreviousContent| SubchunkList::load(dir, &former.extents, len, &shared.hasher);
+            let list = if may_have_list { former.and_then(load) } else { None };
+            let is_edited = is_text || is_named_document(&seen.path);
+            let may_have_shifted = former.is_some() && hashes.is_none() && (!keeps_len || len < TRACKED_MIN);
+            if may_have_list && (list.is_some() || is_edited || may_have_shifted) {
+                let cutter = SubchunkCutter::new(&shared.chunker, &shared.hasher, len, list.as_ref());
+                if let Some((former, list)) = former.zip(list.as_ref())
+                    && !begins_like_another_file(shared, traits, former)
+                    && let Some(matcher) = ShiftMatcher::new(shared, former, list)
+                {
+                    chosen.comparer = Some(Comparer::Subchunks(matcher, cutter));
+                    return chosen;
+                }
+                chosen.lister = Some(cutter);
                 if former.is_none() {
                     shared.guessed_lists.fetch_add(SubchunkList::space_for(len), Ordering::Relaxed);
                 }
@@ -106,4 +109,16 @@ impl<'a> Comparison<'a> {
         }
         chosen
     }
+}
+
+/// Whether a file's first chunk is stored, and is not that of its former content. Then it is probably a copy of another
+/// stored file or version, whose chunks the index finds.
+fn begins_like_another_file(shared: &PackContext<'_>, traits: &FileTraits<'_>, former: &PreviousContent) -> bool {
+    let mut beginning = vec![0; traits.len.min(CHUNK_MAX as u64) as usize];
+    // If this fails, reading the file reports it.
+    let Ok(()) = fsx::read_exact_at(traits.file, &mut beginning, 0) else { return false };
+    let Some(len) = shared.chunker.cut(&beginning, 0, true) else { return false };
+    let first = keyed_fingerprint(&shared.fingerprint_key, &beginning[..len]);
+    let is_former = matches!(former.extents.first(), Some(Extent::Data { fingerprint, .. }) if fingerprint == first);
+    !is_former && shared.known(&first, len).is_some()
 }

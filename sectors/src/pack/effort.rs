@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// One core still fills about 80 Mbit/s at this level.
 const IDLE_LEVEL: i32 = 9;
 /// Who chooses a level below the default wants to save processor time.
-const RAISED_FROM: i32 = 3;
+const RAISED_FROM: i32 = 2;
 /// Writing a segment to a local disk takes less than this.
 const ORDINARY_WRITE: Duration = Duration::from_millis(10);
 /// Limits the effect of one long wait on a connection that is otherwise fast.
@@ -46,7 +46,7 @@ mod tests {
         idle.note_write(ORDINARY_WRITE);
         assert_eq!(idle.level(3), 3);
         idle.note_write(Duration::from_secs(60));
-        assert_eq!([1, 3, 19].map(|configured| idle.level(configured)), [1, 9, 19]);
+        assert_eq!([1, 2, 19].map(|configured| idle.level(configured)), [1, 9, 19]);
         idle.note_work(CREDIT_MAX / 4);
         assert_eq!(idle.level(3), 9);
         idle.note_work(CREDIT_MAX / 4);

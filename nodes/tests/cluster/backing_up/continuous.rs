@@ -323,6 +323,22 @@ fn a_disk_that_dies_keeps_its_last_moment() {
 }
 
 #[test]
+fn recovery_points_of_a_text_whose_content_shifts_come_back() {
+    let b = bench();
+    let lines = Vec::from_iter((0..100_000).map(|n| format!("line {n}\n")));
+    b.write("src/book.txt", lines.concat());
+    settled(&b.path("src/book.txt"));
+    b.expect(0, &["backup"]);
+    let _up = daemon(&b);
+    b.write("src/book.txt", lines[1..].concat());
+    let shorter = moment(&b);
+    b.write("src/book.txt", format!("a title\n{}", lines.concat()));
+    let longer = moment(&b);
+    b.expect(0, &["backup"]);
+    assert_come_back(&b, &[&shorter, &longer]);
+}
+
+#[test]
 fn a_file_that_is_too_large_is_named_unless_it_was_only_renamed() {
     let b = Bench::new();
     // The journal gets less than 16 MiB of this disk.

@@ -116,3 +116,22 @@ fn a_patched_image_is_not_stored_again_when_its_folder_is_renamed_or_copied() {
     fs::rename(b.path("src/z"), b.path("src/y")).unwrap();
     assert_cheap(&b, "a rename without hashes");
 }
+
+#[test]
+fn numbered_dumps_are_not_stored_again_when_they_rotate_and_a_reverted_file_is_unchanged() {
+    let b = Bench::with_zone();
+    for n in 1..=3 {
+        b.write(&format!("src/dump.{n}.sql"), rows(n, 20_000));
+    }
+    let note = rows(4, 5000);
+    b.write("src/note.odt", &note);
+    night(&b);
+    for n in (1..=3).rev() {
+        fs::rename(b.path(&format!("src/dump.{n}.sql")), b.path(&format!("src/dump.{}.sql", n + 1))).unwrap();
+    }
+    b.write("src/note.odt", inserted(&note, 100_000));
+    assert_cheap(&b, "the rotation");
+    b.write("src/note.odt", &note);
+    assert_cheap(&b, "the revert");
+    assert!(!b.expect(0, &["diff", "1", "3", &b.arg("src/note.odt")]).contains("content"));
+}

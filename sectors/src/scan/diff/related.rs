@@ -60,9 +60,9 @@ fn series_of(path: &[u8]) -> u64 {
 /// The files of a base that new files may have come from.
 #[derive(Debug, Default)]
 pub struct RelatedFiles {
-    /// The files that may be patched. The first ones make way for more.
-    patched: BTreeMap<Rank, StoredFile>,
-    patched_weight: usize,
+    /// The files that are recognised after a rename or a copy. The first ones make way for more.
+    candidates: BTreeMap<Rank, StoredFile>,
+    candidates_weight: usize,
     serial: u64,
     /// The newest file of each series.
     newest: HashMap<u64, StoredFile>,
@@ -93,23 +93,26 @@ impl RelatedFiles {
     pub fn note(&mut self, entry: &Entry) {
         let has_patches = entry.extents.has_patches();
         // A file that has grown may have only long extents, but those are from several backups.
-        if has_patches || entry.extents.sectors().min() != entry.extents.sectors().max() {
-            self.note_patched(StoredFile::of(entry), has_patches);
-        }
+        let has_grown = entry.extents.sectors().min() != entry.extents.sectors().max();
         let is_numbered = entry.path.iter().any(u8::is_ascii_digit);
-        if is_numbered && entry.meta.size >= SMALL_FILE_MAX && !is_named_finished(&entry.path) {
+        let is_in_series = is_numbered && entry.meta.size >= SMALL_FILE_MAX && !is_named_finished(&entry.path);
+        // A renamed file of a series must be compared with itself, and not with the newest one.
+        if has_patches || has_grown || is_in_series {
+            self.note_candidate(StoredFile::of(entry), has_patches);
+        }
+        if is_in_series {
             self.note_numbered(StoredFile::of(entry));
         }
     }
 
-    fn note_patched(&mut self, file: StoredFile, has_patches: bool) {
-        self.patched_weight += file.weight();
+    fn note_candidate(&mut self, file: StoredFile, has_patches: bool) {
+        self.candidates_weight += file.weight();
         self.serial += 1;
-        self.patched.insert((has_patches, file.meta.size, self.serial), file);
-        while self.patched_weight > WEIGHT_MAX
-            && let Some((_, smallest)) = self.patched.pop_first()
+        self.candidates.insert((has_patches, file.meta.size, self.serial), file);
+        while self.candidates_weight > WEIGHT_MAX
+            && let Some((_, smallest)) = self.candidates.pop_first()
         {
-            self.patched_weight -= smallest.weight();
+            self.candidates_weight -= smallest.weight();
         }
     }
 
@@ -131,7 +134,7 @@ impl RelatedFiles {
         gone: Arc<BTreeSet<u32>>,
     ) -> impl Iterator<Item = Result<EntryChange, CatalogError>> {
         let mut alike = HashMap::new();
-        for (key, file) in &self.patched {
+        for (key, file) in &self.candidates {
             alike.extend(Likeness::all(&file.meta, file.name).map(|likeness| (likeness, *key)));
         }
         changes.map(move |mut change| {
@@ -149,7 +152,7 @@ impl RelatedFiles {
         if meta.kind != EntryKind::File || seen.formless.is_some() || !may_be_patched(&seen.path, meta.size) {
             return None;
         }
-        let find = |likeness: &Likeness| self.patched.get(alike.get(likeness)?);
+        let find = |likeness: &Likeness| self.candidates.get(alike.get(likeness)?);
         let series = series_of(&seen.path);
         if seen.former.is_none() {
             let in_series = || if meta.size >= SMALL_FILE_MAX { self.newest.get(&series) } else { None };
