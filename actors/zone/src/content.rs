@@ -6,7 +6,7 @@
 
 mod read_ahead;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +27,14 @@ use self::read_ahead::FileReadAhead;
 use crate::state::frozen_zone::FrozenZone;
 use crate::util::log::chain;
 
+/// The cache of frames starts with this size, which is enough for programs that read in order.
 const CACHE_LEN: usize = 64 << 20;
+/// It grows by this much whenever an evicted frame is needed again.
+const CACHE_STEP: usize = 4 << 20;
+/// It grows to at most this size, and to at most a 32nd of the machine's memory.
+const CACHE_LEN_MAX: usize = 256 << 20;
+/// The limit on evicted frames that are remembered. A larger cache would not have held older ones either.
+const EVICTED_MAX: usize = 256;
 /// The limit on open sectors. Each holds a file descriptor and a seek table.
 const OPEN_MAX: usize = 64;
 /// The limit on extents that are remembered as verified.
@@ -98,6 +105,11 @@ struct CachedFrame {
 struct FrameCache {
     frames: HashMap<FrameKey, CachedFrame>,
     bytes: usize,
+    /// The bytes by which the cache has grown, and may grow.
+    growth: usize,
+    growth_max: usize,
+    /// The frames that were evicted last, the oldest first.
+    evicted: VecDeque<FrameKey>,
     /// Counts uses.
     clock: u64,
     /// Buffers of evicted frames. With a new buffer for each frame, the process would grow to several times the cache.
@@ -105,6 +117,11 @@ struct FrameCache {
 }
 
 impl FrameCache {
+    fn for_memory(total: u64) -> Self {
+        let len_max = (total / 32).min(CACHE_LEN_MAX as u64) as usize;
+        Self { growth_max: len_max.saturating_sub(CACHE_LEN), ..Self::default() }
+    }
+
     fn slot(&mut self, key: FrameKey) -> Slot {
         self.clock += 1;
         let cached = self.frames.entry(key).or_default();
@@ -118,10 +135,17 @@ impl FrameCache {
             self.bytes += len.saturating_sub(cached.bytes);
             cached.bytes = len;
         }
-        while self.bytes > CACHE_LEN {
+        if self.evicted.contains(&key) {
+            self.growth = (self.growth + CACHE_STEP).min(self.growth_max);
+        }
+        while self.bytes > CACHE_LEN + self.growth {
             let evictable = self.frames.iter().filter(|(other, cached)| **other != key && cached.bytes > 0);
             let Some((&oldest, _)) = evictable.min_by_key(|(_, cached)| cached.last_used) else { break };
             self.forget(oldest);
+            if self.evicted.len() == EVICTED_MAX {
+                self.evicted.pop_front();
+            }
+            self.evicted.push_back(oldest);
         }
     }
 
@@ -156,10 +180,11 @@ pub struct ContentReader {
 
 impl ContentReader {
     pub fn new(still: Arc<FrozenZone>) -> Self {
+        let system = rustix::system::sysinfo();
         Self {
             still,
             ahead: FileReadAhead::default(),
-            cache: Mutex::default(),
+            cache: Mutex::new(FrameCache::for_memory(system.totalram as u64 * u64::from(system.mem_unit))),
             readers: Mutex::default(),
             verified: Mutex::default(),
             failures: Mutex::default(),
@@ -363,5 +388,37 @@ impl Frame {
     fn range(&self, tar: &Range<u64>) -> &[u8] {
         let inside = |at: u64| at.saturating_sub(self.start).min(self.tar.len() as u64) as usize;
         self.tar.get(inside(tar.start)..inside(tar.end)).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Uses frames of 1 MiB in this order, and returns how many had to be read.
+    fn misses(cache: &mut FrameCache, numbers: impl Iterator<Item = usize>) -> usize {
+        let mut misses = 0;
+        for number in numbers {
+            cache.slot((0, number));
+            if cache.frames[&(0, number)].bytes == 0 {
+                misses += 1;
+                cache.account((0, number), 1 << 20);
+            }
+        }
+        misses
+    }
+
+    #[test]
+    fn the_cache_grows_only_for_frames_that_are_read_again_and_within_the_memory() {
+        let scattered = |frames: usize| (0..10 * frames).map(move |n| n * 37 % frames);
+        let mut cache = FrameCache::for_memory(16 << 30);
+        misses(&mut cache, 1000..2000);
+        assert_eq!(cache.bytes, CACHE_LEN);
+        assert!(misses(&mut cache, scattered(150)) < 300);
+        misses(&mut cache, scattered(300));
+        assert_eq!(cache.bytes, CACHE_LEN_MAX);
+        let mut small = FrameCache::for_memory(1 << 30);
+        misses(&mut small, scattered(150));
+        assert_eq!(small.bytes, CACHE_LEN);
     }
 }

@@ -254,7 +254,7 @@ impl Filesystem for Fs {
         if open.reader.is_none() {
             open.reader = ReaderLock::in_home(self.view.home());
         }
-        reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE);
+        reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE | FopenFlags::FOPEN_NOFLUSH);
     }
 
     fn release(
