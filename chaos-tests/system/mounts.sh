@@ -81,6 +81,7 @@ mount_on a "$work/disk"
 head -c 35M /dev/urandom >"$work/disk/large"
 sum=$(sha256sum <"$work/disk/large")
 expect 0 "a large file" "$zoneward" backup "$work/disk"
+touch "$work/disk/large"
 expect 4 "no room beside what is there" "$zoneward" rollback latest --apply
 has "it says so" err ZW-1654
 rm "$work/disk/large"
@@ -89,7 +90,7 @@ expect 3 "there is room by now, and one source stays" "$zoneward" rollback lates
 [ "$sum" = "$(sha256sum <"$work/disk/large")" ] && [ ! -e "$work/disk/since" ]
 umount "$work/disk"
 expect 1 "undone without the disk" "$zoneward" rollback --undo
-expect 4 "nothing is backed up meanwhile" "$zoneward" backup "$work/tree" --allow-empty
+has "it names the cause" err "is the right disk mounted?"
 mount_on a "$work/disk"
 expect 0 "undone" "$zoneward" rollback --undo
 [ ! -e "$work/disk/large" ] && [ "$(cat "$work/disk/since")" = since ]

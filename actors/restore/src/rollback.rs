@@ -1,13 +1,14 @@
 //! Rolls this node's sources back to a checkpoint, in place. A restore over live files would leave a mix of two states
 //! after a failure, and could not be undone.
 //!
-//! So the checkpoint is first restored completely into `new`, on the same file system as the current files. Then those
-//! are renamed to `old`, and the restored ones take their place. `old` allows an undo until the user releases it. The
-//! node is in maintenance, and none of its sources is backed up, until all are consistent again.
+//! So the paths that differ from the checkpoint are first restored into `new`, on the same file system as the current
+//! files. Then those are renamed to `old`, and the restored ones take their place. `old` allows an undo until the user
+//! releases it. The node is in maintenance, and none of its sources is backed up, until all are consistent again.
 //!
 //! The intent log (`rollback/intent_log.rs`) must be durable before each step. After a crash, the next run reads it and
 //! either continues or undoes the rollback.
 
+mod changes;
 mod intent_log;
 mod locations;
 mod logs;
@@ -155,11 +156,10 @@ pub fn go_on(
 ) -> Result<RollbackReport, RollbackError> {
     refuse_merged_places(intent_log)?;
     begin_maintenance(zone, intent_log.seq)?;
-    let mut restored = RestoreReport::default();
-    let mut told = Vec::new();
+    let mut staged = RollbackReport::default();
     if intent_log.phase == RollbackPhase::Staging {
-        match stage::stage(zone, intent_log, threads, progress) {
-            Ok(report) => restored = report,
+        match stage::for_rollback(zone, intent_log, threads, progress) {
+            Ok(report) => staged = report,
             Err(e) if e.is_interrupt() => return Err(e),
             Err(e) => {
                 give_up(zone, intent_log)?;
@@ -167,14 +167,14 @@ pub fn go_on(
             }
         }
         for swap in &mut intent_log.swaps {
-            told.extend(preserved::before_swap(zone, intent_log.checkpoint, swap)?);
+            staged.told.extend(preserved::before_swap(zone, intent_log.checkpoint, swap)?);
         }
         fsx::point("rollback-staged");
     }
-    let done = run_swap(zone, told, |effects| swap::forward(intent_log, effects))?;
+    let done = run_swap(zone, staged, |effects| swap::forward(intent_log, effects))?;
     end_maintenance(zone)?;
     fsx::point("rollback-lowered");
-    Ok(RollbackReport { restored, ..done })
+    Ok(done)
 }
 
 /// Fails if a new link makes two swaps share one folder. Each would take the files that the other one keeps.
@@ -194,21 +194,34 @@ fn refuse_merged_places(intent_log: &RollbackLog) -> Result<(), RollbackError> {
 }
 
 /// Brings back the files that a rollback replaced. One that has replaced nothing yet is abandoned, and gives `None`.
-pub fn undo(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<Option<RollbackReport>, RollbackError> {
+pub fn undo(
+    zone: &mut Zone,
+    intent_log: &mut RollbackLog,
+    threads: usize,
+    progress: &RestoreProgress,
+) -> Result<Option<RollbackReport>, RollbackError> {
     refuse_merged_places(intent_log)?;
     begin_maintenance(zone, intent_log.seq)?;
     if intent_log.phase == RollbackPhase::Staging {
         give_up(zone, intent_log)?;
         return Ok(None);
     }
-    let mut told = Vec::new();
-    for swap in &mut intent_log.swaps {
+    let mut staged = RollbackReport::default();
+    if intent_log.phase != RollbackPhase::Undoing {
+        match stage::for_undo(zone, intent_log, threads, progress) {
+            Ok(report) => staged = report,
+            Err(e) => {
+                // Nothing has moved, so the sources of a finished rollback can be backed up again.
+                settle(zone)?;
+                return Err(e);
+            }
+        }
         // Only a finished swap has both trees complete.
-        if intent_log.phase != RollbackPhase::Undoing && swap.step == SwapStep::Swapped {
-            told.extend(preserved::before_undo(zone, intent_log.checkpoint, swap)?);
+        for swap in intent_log.swaps.iter_mut().filter(|swap| swap.step == SwapStep::Swapped) {
+            staged.told.extend(preserved::before_undo(zone, intent_log.checkpoint, swap)?);
         }
     }
-    let done = run_swap(zone, told, |effects| swap::back(intent_log, effects))?;
+    let done = run_swap(zone, staged, |effects| swap::back(intent_log, effects))?;
     end_maintenance(zone)?;
     Ok(Some(done))
 }
@@ -248,10 +261,10 @@ fn give_up(zone: &mut Zone, intent_log: &RollbackLog) -> Result<(), RollbackErro
     RollbackLog::remove(&zone.home)
 }
 
-/// Runs the steps of a swap with the stored intent log, and adds their warnings to `told`.
+/// Runs the steps of a swap with the stored intent log, and adds their warnings to the report of the staging.
 fn run_swap(
     zone: &Zone,
-    told: Vec<Text>,
+    staged: RollbackReport,
     steps: impl FnOnce(&mut swap::SwapEffects<'_>) -> Result<(), RollbackError>,
 ) -> Result<RollbackReport, RollbackError> {
     let home = zone.home.clone();
@@ -260,9 +273,9 @@ fn run_swap(
         fsx::point(name);
         Ok(())
     };
-    let mut effects = swap::SwapEffects { save: &mut save, pass: &mut pass, told, natural: 0 };
+    let mut effects = swap::SwapEffects { save: &mut save, pass: &mut pass, told: staged.told, natural: 0 };
     steps(&mut effects)?;
-    Ok(RollbackReport { told: effects.told, natural: effects.natural, ..RollbackReport::default() })
+    Ok(RollbackReport { told: effects.told, natural: effects.natural, restored: staged.restored })
 }
 
 /// Whether a program's new file was moved to `late` during a swap. It is kept there, and no undo brings it back.

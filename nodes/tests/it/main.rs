@@ -50,6 +50,7 @@ mod restoring {
     pub(crate) mod recover;
     pub(crate) mod restore_reports;
     pub(crate) mod rollback;
+    pub(crate) mod rollback_changes;
     pub(crate) mod special_rights;
 }
 

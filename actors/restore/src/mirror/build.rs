@@ -16,11 +16,12 @@ use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;
 
-use super::compare::{CatalogCursor, SourceCatalogs, has_stamp, is_same, is_untouched};
+use super::compare::{CatalogCursor, SourceCatalogs, is_same};
 use super::layout::MirrorPlace;
 use super::tree::{DiskTree, TreeItem, TreeWalk};
 use super::{MirrorError, UpdateRequest};
 use crate::pipeline::{Destination, ForeignParts, Safeguards};
+use crate::safeguards::stored_on_disk::{has_stamp, is_untouched};
 use crate::safeguards::torn::TornFiles;
 
 /// Makes the next tree complete and durable. Returns the report, and the paths at which that tree does not share the

@@ -12,8 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use zoneward_model::sources::mirrors::MirrorVersion;
 use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_sectors::restore::has_content;
-use zoneward_sectors::scan::database;
 use zoneward_sectors::scan::walk::{ScanScope, ScannedEntry};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_zone::Zone;
@@ -26,6 +24,7 @@ use super::MirrorError;
 use super::changed_paths::UpdateFocus;
 use super::layout::DisplacedFolder;
 use super::tree::{DiskTree, TreeItem};
+use crate::safeguards::stored_on_disk::{has_stamp, has_stored_content};
 
 /// The most names that a list keeps. All are counted.
 const NAMES_MAX: usize = 1000;
@@ -135,35 +134,14 @@ impl SourceCatalogs<'_> {
             kind if kind != now.kind => false,
             EntryKind::File if now.size != then.size => false,
             EntryKind::File if by_time && has_stamp(now, then) => true,
-            EntryKind::File => self.file_holds(tree, seen, entry),
+            EntryKind::File => {
+                let Some(file) = tree.open(seen) else { return false };
+                has_stored_content(|| Some(file), now, entry, self.zone.keys().fingerprint_key())
+            }
             EntryKind::Symlink => tree.link_at(&seen.path).is_some_and(|link| link == entry.link),
             _ => now.rdev == then.rdev,
         }
     }
-
-    /// Whether a file has an entry's bytes. It is read, unless it is the very file that was backed up.
-    fn file_holds(&self, tree: &DiskTree, seen: &ScannedEntry, entry: &Entry) -> bool {
-        let Some(file) = tree.open(seen) else { return false };
-        if is_untouched(&seen.meta, entry) {
-            // A backup copies a database together with its log, and so stores other bytes than the file has.
-            let may_be_database = seen.meta.size.is_multiple_of(512) && database::is_one(&file).unwrap_or(true);
-            if !may_be_database {
-                return true;
-            }
-        }
-        has_content(&file, entry, self.zone.keys().fingerprint_key())
-    }
-}
-
-pub(super) fn has_stamp(now: &Meta, then: &Meta) -> bool {
-    (now.size, now.mtime) == (then.size, then.mtime)
-}
-
-/// Whether it is the very file that was backed up, and has not changed since.
-pub(super) fn is_untouched(now: &Meta, entry: &Entry) -> bool {
-    let then = &entry.meta;
-    let is_same_inode = then.ino != 0 && now.ino == then.ino;
-    is_same_inode && now.ctime == then.ctime && has_stamp(now, then) && !entry.unsteady
 }
 
 /// Whether restoring either entry gives the same result.

@@ -4,6 +4,7 @@
 //! It is one JSON file in the state directory, replaced atomically and durably before the step that it announces. Its
 //! field names are a stored format. A file of an unknown format is an error, and never counts as "no rollback".
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -19,12 +20,19 @@ use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at};
 
 use super::RollbackError;
+use super::changes::Changes;
 
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PathBytes(#[serde(with = "path_text")] pub Vec<u8>);
+
+impl Borrow<[u8]> for PathBytes {
+    fn borrow(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 impl PathBytes {
     pub fn path(&self) -> PathBuf {
@@ -121,7 +129,7 @@ impl DirAttributes {
     }
 }
 
-/// A subfolder that stays because it leads to a spared path. Its other entries are swapped.
+/// A subfolder that stays because it holds unchanged or spared paths. Its other entries are swapped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeldDir {
@@ -188,7 +196,10 @@ pub struct Swap {
     /// Further paths that stay, at any depth. They are found just before the swap.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub spared: BTreeSet<PathBytes>,
-    /// The subfolders above them.
+    /// Of the other paths, only these are swapped.
+    #[serde(default = "Changes::all")]
+    pub changes: Changes,
+    /// The subfolders in which only some entries are swapped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "pairs")]
     pub held: BTreeMap<PathBytes, HeldDir>,
     /// Name of the folder in the directory that has `new` and `old` in it.
@@ -199,8 +210,11 @@ pub struct Swap {
     pub after: Option<DirAttributes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ajar: Option<UnlockedDir>,
+    /// The totals of the source in the checkpoint, with the unchanged files.
     pub files: u64,
     pub bytes: u64,
+    #[serde(default)]
+    pub unchanged_bytes: u64,
 }
 
 impl Swap {
@@ -209,7 +223,12 @@ impl Swap {
         self.dir.path().join(&self.folder)
     }
 
-    /// Whether a name in the directory is swapped.
+    /// The path of the source in the swap's directory.
+    pub(super) fn top(&self) -> &[u8] {
+        self.only.as_ref().map_or(&[], |name| &name.0)
+    }
+
+    /// Whether a name in the directory may be swapped.
     pub fn moves(&self, name: &[u8]) -> bool {
         if let Some(only) = &self.only {
             return only.0 == name || self.logs.iter().any(|log| log.0 == name);
@@ -265,12 +284,20 @@ impl RollbackLog {
         Ok(())
     }
 
+    pub(super) fn sources(&self) -> Vec<SourceId> {
+        self.swaps.iter().map(|s| s.source).collect()
+    }
+
     pub fn files(&self) -> u64 {
         self.swaps.iter().map(|s| s.files).sum()
     }
 
     pub fn bytes(&self) -> u64 {
         self.swaps.iter().map(|s| s.bytes).sum()
+    }
+
+    pub fn changed_bytes(&self) -> u64 {
+        self.swaps.iter().map(|s| s.bytes.saturating_sub(s.unchanged_bytes)).sum()
     }
 }
 
@@ -289,6 +316,7 @@ mod tests {
             logs: Vec::new(),
             stay: vec![bytes("cache")],
             spared: BTreeSet::new(),
+            changes: Changes::all(),
             held: BTreeMap::new(),
             folder: ".zoneward-rollback-7".to_owned(),
             step: SwapStep::Waiting,
@@ -297,6 +325,7 @@ mod tests {
             ajar: None,
             files: 0,
             bytes: 0,
+            unchanged_bytes: 0,
         };
         let file = Swap { only: Some(bytes("db")), logs: vec![bytes("db-wal")], stay: Vec::new(), ..folder.clone() };
         for (name, with_folder, with_file) in [

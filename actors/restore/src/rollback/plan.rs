@@ -3,13 +3,14 @@
 //!
 //! This file finds such cases before anything changes. Each source gets either a [`Swap`] or a reason why it is left
 //! alone. A nested source goes back with the outer one. Excluded names at the top of a source stay where they are,
-//! and `spared.rs` finds the deeper ones. Planning only reads.
+//! and `preserved.rs` finds the deeper ones. Planning only reads.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{Access, access};
 use zoneward_backup::copies::keyless::closed;
@@ -33,11 +34,13 @@ use zoneward_zone::mounts::probe::silent_in;
 use zoneward_zone::util::paths::FOLDER_PREFIX;
 
 use super::RollbackError;
+use super::changes::{Changes, Direction};
 use super::intent_log::{DirAttributes, PathBytes, Swap, SwapStep};
 use super::locations::{SourceLocation, SourceLocations};
 use super::logs::{keep_with_databases, logs_of};
 use super::preserved;
 use super::space::{SpaceAndEntries, SpaceShortage, short};
+use super::stage::{StoredSource, Totals};
 use crate::{HeldSource, sources_of};
 
 /// A source that would be rolled back.
@@ -87,14 +90,8 @@ pub struct RollbackPreview {
     pub short: Vec<SpaceShortage>,
 }
 
-/// Whether a catalog entry is staged for the swap. Entries under a name that stays are not.
-pub(super) fn goes_along(swap: &Swap, path: &[u8]) -> bool {
-    let first = path.split(|b| *b == b'/').next().unwrap_or(path);
-    swap.only.is_some() || path.is_empty() || swap.moves(first)
-}
-
 /// Plans a rollback to a checkpoint, and changes nothing.
-pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview, RollbackError> {
+pub fn outlook(zone: &Zone, checkpoint: CheckpointId, stop: &AtomicBool) -> Result<RollbackPreview, RollbackError> {
     let state = zone.state();
     let seq = state.checkpoints.get(&checkpoint).map_or(0, |record| record.seq);
     let held = sources_of(zone, checkpoint);
@@ -120,7 +117,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview,
             continue;
         }
         let others: Vec<&Candidate<'_>> = candidates.iter().filter(|it| it.source.id != candidate.source.id).collect();
-        match plan_source(zone, seq, checkpoint, candidate, &others)? {
+        match plan_source(zone, seq, checkpoint, candidate, &others, stop)? {
             Ok(planned) => {
                 swapped.push((candidate, planned.swap.clone()));
                 out.planned.push(planned);
@@ -212,32 +209,6 @@ fn takes_along(real: &Path, swap: &Swap, path: &Path) -> bool {
     }
 }
 
-#[derive(Default)]
-struct Counts {
-    files: u64,
-    bytes: u64,
-    needs: SpaceAndEntries,
-}
-
-fn count(candidate: &Candidate<'_>, goes: &dyn Fn(&[u8]) -> bool) -> Result<Counts, RollbackError> {
-    let mut all = Counts::default();
-    for reported in candidate.places.region(&candidate.places.zone.opener(), candidate.held, |_| true)? {
-        let entry = reported.map_err(ZoneError::from)?.entry;
-        if goes(&entry.path) {
-            match entry.meta.kind {
-                EntryKind::File => {
-                    all.files += 1;
-                    all.bytes += entry.meta.size;
-                }
-                EntryKind::HardLink => all.files += 1,
-                _ => {}
-            }
-            all.needs.add(SpaceAndEntries::of(&entry));
-        }
-    }
-    Ok(all)
-}
-
 /// The checkpoint's entry for the source itself.
 fn root_of(candidate: &Candidate<'_>) -> Result<Option<Entry>, RollbackError> {
     let first = candidate.places.region(&candidate.places.zone.opener(), candidate.held, |_| true)?.next();
@@ -254,6 +225,7 @@ fn plan_source(
     checkpoint: CheckpointId,
     candidate: &Candidate<'_>,
     others: &[&Candidate<'_>],
+    stop: &AtomicBool,
 ) -> Result<OrReason<PlannedSwap>, RollbackError> {
     if !closed(zone, &candidate.held.layers).is_empty() {
         return Ok(Err(t!("it is write-only and can be read only with the owner key: add --with-owner-key")));
@@ -275,18 +247,24 @@ fn plan_source(
     };
     let opener = zone.opener();
     let sources = Vec::from_iter(others.iter().copied().chain([candidate]).map(|it| it.source.id));
-    let mut owners = candidate.places.owners(&opener, candidate.held, candidate.places.owner_mapping(&sources));
-    owners.pass(&mut root).map_err(ZoneError::from)?;
-    let counts = count(candidate, &|path| goes_along(&swap, path))?;
+    let mapping = candidate.places.owner_mapping(&sources);
+    candidate.places.owners(&opener, candidate.held, mapping).pass(&mut root).map_err(ZoneError::from)?;
+    let stored = StoredSource { places: candidate.places, held: candidate.held, mapping };
+    // An undo must not need the owner's key, so `old` gets all files of a write-only source.
+    let is_write_only = |held: &HeldSource| zone.state().source_ever(held.source).is_some_and(|it| it.write_only);
+    let has_write_only = candidate.places.within(candidate.held).into_iter().any(|(_, held)| is_write_only(held));
+    let changes = if has_write_only { Changes::all() } else { stored.compare(&swap, Direction::Rollback, stop)? };
+    let swap = Swap { changes, ..swap };
+    let Totals { files, bytes, unchanged_bytes, needs } = stored.totals(&swap)?;
     let after = if swap.only.is_none() { Some(DirAttributes::of(&root.meta, &root.xattrs)) } else { None };
-    let swap = Swap { after, files: counts.files, bytes: counts.bytes, ..swap };
+    let swap = Swap { after, files, bytes, unchanged_bytes, ..swap };
     let task = task_of(zone.state(), checkpoint, candidate.source.id);
     let mut notes = notes(&swap, preserved::preview(zone, checkpoint, &swap)?, task);
     let is_link = live_path(zone.state(), zone.node(), &candidate.source.path).is_some_and(|place| place.is_symlink());
     if is_link {
         notes.push(t!("it is a symlink, so its current destination is rolled back: {}", candidate.real.display()));
     }
-    Ok(Ok(PlannedSwap { swap, as_of_ms: task.map_or(0, |task| task.as_of_ms), notes, needs: counts.needs }))
+    Ok(Ok(PlannedSwap { swap, as_of_ms: task.map_or(0, |task| task.as_of_ms), notes, needs }))
 }
 
 fn task_of(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<&Task> {
@@ -317,7 +295,7 @@ fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Ta
     notes
 }
 
-/// The swap of a source, or why there is none. Its totals and the checkpoint's attributes are not set yet.
+/// The swap of a source, or why there is none. Its changes, its totals and the checkpoint's attributes are not set yet.
 fn swap_of(
     zone: &Zone,
     seq: u64,
@@ -339,6 +317,7 @@ fn swap_of(
         logs: Vec::new(),
         stay: Vec::new(),
         spared: BTreeSet::new(),
+        changes: Changes::default(),
         held: Default::default(),
         folder,
         step: SwapStep::Waiting,
@@ -347,6 +326,7 @@ fn swap_of(
         ajar: None,
         files: 0,
         bytes: 0,
+        unchanged_bytes: 0,
     };
     let swap = if root.meta.kind == EntryKind::Dir && place.is_dir() {
         // The directory stays, and its entries are swapped.

@@ -2,7 +2,7 @@
 //! kits, state directories, and unreadable ones. They are never moved. So the folders above them stay too, and the swap
 //! continues inside those.
 //!
-//! This file finds such paths by walking a tree. The intent log records them before the first rename, and again before
+//! This file finds such paths by walking the changed parts of a tree. The intent log records them before the first rename, and again before
 //! an undo. A release refuses to delete any that are among the replaced files nevertheless.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,7 +74,6 @@ fn is_denied(path: &Path, rights: Access) -> bool {
 impl<'a> PreservedPathFinder<'a> {
     fn new(zone: &Zone, checkpoint: CheckpointId, swap: &'a Swap, root: PathBuf) -> Self {
         let state = zone.state();
-        let top = swap.only.as_ref().map_or(&[][..], |name| &name.0);
         let task_of = |source| state.checkpoints.get(&checkpoint).and_then(|record| record.task(source));
         let mut scans = Vec::new();
         for source in state.sources_ever() {
@@ -89,7 +88,7 @@ impl<'a> PreservedPathFinder<'a> {
                 None if source.id == swap.source => Task::new(source.id, TaskState::Done, Vec::new(), 0),
                 _ => continue,
             };
-            let path = join(top, below(&source.path, &swap.path.0));
+            let path = join(swap.top(), below(&source.path, &swap.path.0));
             scans.push((path, ScanRecord::new(state, source, &task, &source.path, b"")));
         }
         Self { swap, root, scans, counts_unread: true, other: None, found: Vec::new() }
@@ -120,11 +119,11 @@ impl<'a> PreservedPathFinder<'a> {
         for entry in std::fs::read_dir(&folder)? {
             let entry = entry?;
             let name = entry.file_name().into_vec();
-            if dir.is_empty() && !self.swap.moves(&name) {
+            let path = join(dir, &name);
+            if (dir.is_empty() && !self.swap.moves(&name)) || !self.swap.changes.touches(&path) {
                 continue;
             }
             let kind = entry.file_type()?;
-            let path = join(dir, &name);
             let is_cached = is_in_cache && name != b"CACHEDIR.TAG";
             let is_subvolume = kind.is_dir() && entry.metadata().is_ok_and(|meta| meta.dev() != device);
             match self.reason(&path, kind, is_cached, is_subvolume) {
@@ -298,14 +297,19 @@ fn spare(swap: &mut Swap, mut path: Vec<u8>, other: &Path, warnings: &mut Vec<Te
     Some(path)
 }
 
-/// Records the folders above the spared paths, with their attributes in the trees `before` and `after` the rollback. A
-/// folder that one tree lacks keeps those of the other.
+/// Records the changed folders and those above the spared paths, with their attributes in the trees `before` and
+/// `after` the rollback. A folder that one tree lacks keeps those of the other.
 fn record_folders(swap: &mut Swap, before: &Path, after: &Path) -> Result<(), RollbackError> {
     let attributes = |root: &Path, folder: &[u8]| match metadata_in(root, folder) {
-        Some(_) => DirAttributes::read(&at(root, folder)).map(Some).map_err(failed("look at", &at(root, folder))),
-        None => Ok(None),
+        Some(meta) if meta.is_dir() => {
+            DirAttributes::read(&at(root, folder)).map(Some).map_err(failed("look at", &at(root, folder)))
+        }
+        _ => Ok(None),
     };
-    for folder in swap.spared.iter().flat_map(|path| ancestors(&path.0)).filter(|folder| !folder.is_empty()) {
+    let is_spared = |folder: &[u8]| std::iter::once(folder).chain(ancestors(folder)).any(|it| swap.spared.contains(it));
+    let changed = swap.changes.changed_folders().filter(|folder| !is_spared(folder));
+    let above_spared = swap.spared.iter().flat_map(|path| ancestors(&path.0)).filter(|folder| !folder.is_empty());
+    for folder in changed.chain(above_spared) {
         let key = PathBytes(folder.to_vec());
         if swap.held.contains_key(&key) {
             continue;

@@ -1,5 +1,5 @@
-//! A rollback keeps the current files, so the restored ones need their full size in free space and inodes. This file
-//! estimates that from the catalogs, and compares it per file system before anything is staged.
+//! A rollback keeps the current files, so the restored versions of the changed ones need free space and inodes. This
+//! file estimates that from the catalogs, and compares it per file system before anything is staged.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

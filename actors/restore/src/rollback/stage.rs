@@ -1,58 +1,108 @@
-//! The first phase of a rollback, and the only one that needs the targets. It restores the checkpoint into the folder
-//! `new` beside the current files, and reads it back to verify it.
+//! The first phase of a rollback or an undo, and the only one that needs the targets. It restores the checkpoint's
+//! version of the changed paths beside the current files, and reads it back to verify it.
 //!
 //! The current files are not touched, so a failure here costs nothing. A single entry that fails stops the rollback:
 //! the swap must never replace a complete tree with an incomplete one.
 
 use std::os::fd::AsFd;
+use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{Mode, open, openat};
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport, RestoreSettings};
+use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
+use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
-use super::intent_log::{RollbackLog, Swap};
+use super::changes::{self, Changes, Direction};
+use super::intent_log::{RollbackLog, Swap, SwapStep};
 use super::locations::SourceLocations;
+use super::space::SpaceAndEntries;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
-use super::{RollbackError, plan};
+use super::{RollbackError, RollbackReport};
 use crate::pipeline::{ChunkRequest, Destination, ForeignParts, Safeguards};
-use crate::planning::filter::WantedEntries;
 use crate::safeguards::torn::TornFiles;
+use crate::tree::join;
 use crate::{HeldSource, OwnerMapping, sources_of};
 
-/// Stages all sources of a rollback. The files of an earlier run are compared, and not restored again.
-pub(super) fn stage(
+/// Restores the changed paths of all sources into `new`. The files of an earlier run are compared, and not restored
+/// again.
+pub(super) fn for_rollback(
     zone: &Zone,
-    intent_log: &RollbackLog,
+    intent_log: &mut RollbackLog,
     threads: usize,
     progress: &RestoreProgress,
-) -> Result<RestoreReport, RollbackError> {
+) -> Result<RollbackReport, RollbackError> {
     let held = sources_of(zone, intent_log.checkpoint);
     let places = SourceLocations::new(zone, intent_log.checkpoint)?;
-    let sources = Vec::from_iter(intent_log.swaps.iter().map(|swap| swap.source));
-    let mapping = places.owner_mapping(&sources);
-    let mut total = RestoreReport::default();
-    for swap in &intent_log.swaps {
+    let mapping = places.owner_mapping(&intent_log.sources());
+    let mut report = RollbackReport::default();
+    for index in 0..intent_log.swaps.len() {
+        let swap = &intent_log.swaps[index];
         let held = held.iter().find(|held| held.source == swap.source);
-        let held = held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?;
-        total.add(&stage_source(&places, swap, held, mapping, threads, progress)?);
-        if total.failed_count > 0 {
-            return Err(RollbackError::Incomplete(Box::new(total)));
+        let stored =
+            StoredSource { places: &places, held: held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?, mapping };
+        if !swap.changes.is_current {
+            intent_log.swaps[index].changes = stored.compare(swap, Direction::Rollback, &progress.stop)?;
+            intent_log.write(&zone.home)?;
         }
+        let swap = &intent_log.swaps[index];
+        make_folders(swap)?;
+        report.restored.add(&stored.restore(swap, Direction::Rollback, threads, progress)?);
     }
-    Ok(total)
+    Ok(report)
 }
 
-fn stage_source(
-    places: &SourceLocations<'_>,
-    swap: &Swap,
-    held: &HeldSource,
-    mapping: OwnerMapping,
+/// Completes `old` for an undo. A file that the rollback left in place was as in the checkpoint. If it has changed
+/// since, that version is restored, so that the undo does not mix two states.
+pub(super) fn for_undo(
+    zone: &Zone,
+    intent_log: &mut RollbackLog,
     threads: usize,
     progress: &RestoreProgress,
-) -> Result<RestoreReport, RollbackError> {
+) -> Result<RollbackReport, RollbackError> {
+    let mut report = RollbackReport::default();
+    let left_files = |swap: &Swap| swap.step == SwapStep::Swapped && !swap.changes.replaced_before(swap.top());
+    if !intent_log.swaps.iter().any(left_files) {
+        return Ok(report);
+    }
+    let held = sources_of(zone, intent_log.checkpoint);
+    let places = SourceLocations::new(zone, intent_log.checkpoint)?;
+    let mapping = places.owner_mapping(&intent_log.sources());
+    for index in 0..intent_log.swaps.len() {
+        let swap = &intent_log.swaps[index];
+        if !left_files(swap) {
+            continue;
+        }
+        // On another disk, every file would count as changed.
+        if !swap.kept().is_dir() {
+            return Err(RollbackError::Gone { folder: swap.kept() });
+        }
+        let held = held.iter().find(|held| held.source == swap.source);
+        let stored = held.map(|held| StoredSource { places: &places, held, mapping });
+        match stored {
+            Some(stored) if stored.has_all_files(swap)? => {
+                intent_log.swaps[index].changes = stored.compare(swap, Direction::Undo, &progress.stop)?;
+                intent_log.write(&zone.home)?;
+                report.restored.add(&stored.restore(&intent_log.swaps[index], Direction::Undo, threads, progress)?);
+            }
+            _ => {
+                report.told.push(t!(
+                    "checkpoint {} no longer has all files of {}, so only the files that the rollback replaced were \
+                     put back. Later changes to other files remain",
+                    intent_log.seq,
+                    swap.path.path().display()
+                ));
+                intent_log.swaps[index].changes.keep_later_changes();
+            }
+        }
+    }
+    Ok(report)
+}
+
+fn make_folders(swap: &Swap) -> Result<(), RollbackError> {
     let dir = swap.dir.path();
     let kept = swap.kept();
     let place = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
@@ -61,32 +111,121 @@ fn stage_source(
     for name in [OLD, NEW] {
         make_dir(folder.as_fd(), name).map_err(failed("make", &kept))?;
     }
-    let new = openat(&folder, NEW, LIST, Mode::empty()).map_err(failed("open", &kept))?;
-    let fresh = names(new.as_fd()).map_err(failed("list", &kept))?.is_empty();
-    let fingerprint_key = *places.zone.keys().fingerprint_key();
-    let settings = RestoreSettings { threads, verify: true, fresh, fingerprint_key };
-    let opener = places.zone.opener();
-    let wanted = |path: &[u8]| plan::goes_along(swap, path);
-    let entries = places.region(&opener, held, wanted)?.map(|reported| reported.map(|reported| reported.entry));
-    // Ancestors do not exist yet, and are restored as they were.
-    let entries = WantedEntries::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry.into()));
-    // A source's directory stays, and gets its attributes after the swap.
-    let stays = |wish: &ChunkRequest| swap.only.is_none() && matches!(wish, Ok(wish) if wish.entry.path.is_empty());
-    let top = swap.only.as_ref().map_or(&[][..], |name| &name.0);
-    let within = places.within(held);
-    let safeguards = Safeguards {
-        foreign: ForeignParts::all_if(places.is_foreign(held.source)?, &held.path),
-        fetched: Vec::new(),
-        owners: Some(places.owners(&opener, held, mapping)),
-        // The files stay below their own parent folders.
-        closed_parents: None,
-        torn: TornFiles::with_intact_versions((places.zone, &opener), places.checkpoint, Vec::new(), within, top),
-    };
-    let to = Destination { root: &ExtractRoot::at(new).with_older(place), top, settings, has: &|_| false };
-    let mut report =
-        safeguards.restore(entries.filter(|wish| !stays(wish)), to, &opener, progress).map_err(of_restore)?;
-    report.bad_copies = opener.take_reported();
-    Ok(report)
+    Ok(())
+}
+
+#[derive(Default)]
+pub(super) struct Totals {
+    pub files: u64,
+    pub bytes: u64,
+    pub unchanged_bytes: u64,
+    /// The space that the changed paths need.
+    pub needs: SpaceAndEntries,
+}
+
+/// The checkpoint's version of one source, with the sources inside it.
+pub(super) struct StoredSource<'a> {
+    pub places: &'a SourceLocations<'a>,
+    pub held: &'a HeldSource,
+    pub mapping: OwnerMapping,
+}
+
+impl StoredSource<'_> {
+    /// The entries that a swap may move. Those under a name that stays are left out.
+    fn entries<'s>(
+        &self,
+        opener: &SectorOpener,
+        swap: &'s Swap,
+    ) -> Result<impl Iterator<Item = ChunkRequest> + use<'s>, ZoneError> {
+        let may_move = move |path: &[u8]| {
+            let first = path.split(|byte| *byte == b'/').next().unwrap_or(path);
+            swap.only.is_some() || path.is_empty() || swap.moves(first)
+        };
+        let all = self.places.region(opener, self.held, may_move)?;
+        let all = all.map(|reported| reported.map(|reported| WantedEntry::from(reported.entry)));
+        Ok(all.filter(move |wanted| !matches!(wanted, Ok(wanted) if !may_move(&wanted.entry.path))))
+    }
+
+    fn safeguards<'s>(&'s self, opener: &'s SectorOpener, swap: &Swap) -> Result<Safeguards<'s>, ZoneError> {
+        let places = self.places;
+        let within = places.within(self.held);
+        Ok(Safeguards {
+            foreign: ForeignParts::all_if(places.is_foreign(self.held.source)?, &self.held.path),
+            fetched: Vec::new(),
+            owners: Some(places.owners(opener, self.held, self.mapping)),
+            // The files stay below their own parent folders.
+            closed_parents: None,
+            torn: TornFiles::with_intact_versions(
+                (places.zone, opener),
+                places.checkpoint,
+                Vec::new(),
+                within,
+                swap.top(),
+            ),
+        })
+    }
+
+    pub fn compare(&self, swap: &Swap, direction: Direction, stop: &AtomicBool) -> Result<Changes, RollbackError> {
+        let opener = self.places.zone.opener();
+        let mut safeguards = self.safeguards(&opener, swap)?;
+        let stored = safeguards.pass(self.entries(&opener, swap)?);
+        changes::compare(swap, direction, stored, self.places.zone.keys().fingerprint_key(), stop)
+    }
+
+    pub fn totals(&self, swap: &Swap) -> Result<Totals, ZoneError> {
+        let mut totals = Totals::default();
+        for wanted in self.entries(&self.places.zone.opener(), swap)? {
+            let entry = wanted?.entry;
+            let bytes = if entry.meta.kind == EntryKind::File { entry.meta.size } else { 0 };
+            totals.files += u64::from(matches!(entry.meta.kind, EntryKind::File | EntryKind::HardLink));
+            totals.bytes += bytes;
+            if swap.changes.touches(&join(swap.top(), &entry.path)) {
+                totals.needs.add(SpaceAndEntries::of(&entry));
+            } else {
+                totals.unchanged_bytes += bytes;
+            }
+        }
+        Ok(totals)
+    }
+
+    /// Whether it still has the files that it had for the rollback. One that was erased since would look like a new
+    /// file, and be moved aside.
+    fn has_all_files(&self, swap: &Swap) -> Result<bool, ZoneError> {
+        let totals = self.totals(swap)?;
+        Ok(totals.files == swap.files && totals.bytes == swap.bytes)
+    }
+
+    fn restore(
+        &self,
+        swap: &Swap,
+        direction: Direction,
+        threads: usize,
+        progress: &RestoreProgress,
+    ) -> Result<RestoreReport, RollbackError> {
+        let dir = swap.dir.path();
+        let kept = swap.kept();
+        let place = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
+        let folder = openat(&place, swap.folder.as_str(), LIST, Mode::empty()).map_err(failed("open", &kept))?;
+        let side = if direction == Direction::Undo { OLD } else { NEW };
+        let side = openat(&folder, side, LIST, Mode::empty()).map_err(failed("open", &kept))?;
+        let fresh = names(side.as_fd()).map_err(failed("list", &kept))?.is_empty();
+        let fingerprint_key = *self.places.zone.keys().fingerprint_key();
+        let settings = RestoreSettings { threads, verify: true, fresh, fingerprint_key };
+        let opener = self.places.zone.opener();
+        let stays = |entry: &Entry| {
+            let path = join(swap.top(), &entry.path);
+            // The swap's directory gets its attributes after the swap.
+            path.is_empty() || !swap.changes.needs_stored(direction, &path)
+        };
+        let to = Destination { root: &ExtractRoot::at(side).with_older(place), top: swap.top(), settings, has: &stays };
+        let entries = self.entries(&opener, swap)?;
+        let mut report = self.safeguards(&opener, swap)?.restore(entries, to, &opener, progress).map_err(of_restore)?;
+        report.bad_copies = opener.take_reported();
+        if report.failed_count > 0 {
+            return Err(RollbackError::Incomplete(Box::new(report)));
+        }
+        Ok(report)
+    }
 }
 
 fn of_restore(e: RestoreError) -> RollbackError {

@@ -1,7 +1,7 @@
-//! The second phase of a rollback: the current files move to `old`, and the staged ones from `new` into their place.
+//! The second phase of a rollback: the changed files move to `old`, and the staged ones from `new` into their place.
 //! The source's directory itself must stay, because it may be a mount point or have excluded entries. So the swap is a
-//! series of renames, and a crash can come between any two. The same holds for each subfolder that leads to a spared
-//! path.
+//! series of renames, and a crash can come between any two. The same holds for each subfolder that holds
+//! unchanged or spared paths.
 //!
 //! The intent log records the direction before the first rename. The next run moves the rest in that direction: `old`
 //! and `new` show how far the last one came. No rename may overwrite anything. If a program has meanwhile created a
@@ -308,7 +308,7 @@ fn sync_all(dir: &OwnedFd) -> io::Result<()> {
     Ok(rustix::fs::syncfs(dir)?)
 }
 
-/// Moves the entries of one directory, except the spared ones.
+/// Moves the entries of one directory, except the unchanged and the spared ones.
 fn carry_entries(
     intent_log: &mut RollbackLog,
     index: usize,
@@ -320,7 +320,8 @@ fn carry_entries(
         let swap = swap_mut(intent_log, index)?;
         let path = PathBytes(join(&sides.below, name.to_bytes()));
         let stays_at_top = from == SwapSide::Place && sides.below.is_empty() && !swap.moves(&path.0);
-        if stays_at_top || swap.spared.contains(&path) {
+        let is_unchanged = from != SwapSide::New && !swap.changes.touches(&path.0);
+        if stays_at_top || is_unchanged || swap.spared.contains(&path) {
             continue;
         }
         if swap.held.contains_key(&path)

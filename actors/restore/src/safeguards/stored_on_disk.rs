@@ -5,11 +5,13 @@
 //! lost.
 
 use std::collections::HashMap;
+use std::fs::File;
 
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::restore::{NewestEntry, WantedEntry};
-use zoneward_sectors::tree::entry::{Entry, path_cmp};
+use zoneward_sectors::restore::{NewestEntry, WantedEntry, has_content};
+use zoneward_sectors::scan::database;
+use zoneward_sectors::tree::entry::{Entry, Meta, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{CatalogEntries, Catalogs};
 use zoneward_zone::errors::ZoneError;
@@ -145,6 +147,37 @@ impl<I: Iterator<Item = Result<WantedEntry, CatalogError>>> Iterator for WithNew
         wish.held = self.newest.version_of(&wish.entry);
         Some(Ok(wish))
     }
+}
+
+pub(crate) fn has_stamp(now: &Meta, then: &Meta) -> bool {
+    now.size == then.size && now.mtime == then.mtime
+}
+
+/// Whether it is the very file that was backed up, and has not changed since.
+pub(crate) fn is_untouched(now: &Meta, entry: &Entry) -> bool {
+    let then = &entry.meta;
+    let is_same_inode = then.ino != 0 && now.ino == then.ino;
+    is_same_inode && now.ctime == then.ctime && has_stamp(now, then) && !entry.unsteady
+}
+
+/// Whether a file of an entry's size has its bytes. It is read, unless it is the very file that was backed up.
+pub(crate) fn has_stored_content(
+    open: impl FnOnce() -> Option<File>,
+    now: &Meta,
+    entry: &Entry,
+    fingerprint_key: &[u8; 32],
+) -> bool {
+    let is_untouched = is_untouched(now, entry);
+    // A backup copies a database together with its log, and so stores other bytes than the file has.
+    let may_be_database = now.size.is_multiple_of(512);
+    if is_untouched && !may_be_database {
+        return true;
+    }
+    let Some(file) = open() else { return false };
+    if is_untouched && matches!(database::is_one(&file), Ok(false)) {
+        return true;
+    }
+    has_content(&file, entry, fingerprint_key)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::health::alarms;
 use zoneward_ops::i18n::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
+use zoneward_ops::process::interrupt;
 use zoneward_ops::text::units::{bytes, count, show_path, shown};
 use zoneward_restore::rollback::{
     self, RollbackError, RollbackLog, RollbackPhase, RollbackPreview, RollbackReport, SkipCause,
@@ -92,7 +93,7 @@ fn to_checkpoint(
         }
         return Err(refuse_second(&log));
     }
-    let seen = rollback::outlook(zone, id).map_err(failure)?;
+    let seen = rollback::outlook(zone, id, &interrupt::stop()).map_err(failure)?;
     let sources = Vec::from_iter(seen.planned.iter().filter_map(|it| zone.state().source_ever(it.swap.source)));
     for line in alarms::warnings(zone.state(), zone.node(), id, &sources) {
         out.warn(line);
@@ -160,11 +161,10 @@ fn with_progress(
     intent_log: &mut RollbackLog,
     run: impl FnOnce(&mut RollbackLog, &RestoreProgress) -> Result<RollbackReport, RollbackError>,
 ) -> Result<RollbackReport, RollbackError> {
-    let progress =
-        Arc::new(RestoreProgress { stop: zoneward_ops::process::interrupt::stop(), ..RestoreProgress::default() });
+    let progress = Arc::new(RestoreProgress { stop: interrupt::stop(), ..RestoreProgress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
-    meter.total.store(intent_log.bytes(), Ordering::Relaxed);
+    meter.total.store(intent_log.changed_bytes(), Ordering::Relaxed);
     meter.label(t!("next to the current files"));
     let _shown = {
         let progress = progress.clone();
@@ -180,7 +180,8 @@ fn undo(out: Out, zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<i32, 
     if matches!(intent_log.phase, RollbackPhase::Undone | RollbackPhase::Releasing) {
         return Err(nothing("there is nothing left to restore").help(RELEASE_UNDONE));
     }
-    let done = rollback::undo(zone, intent_log).map_err(|e| explained(out, zone, e))?;
+    let progress = RestoreProgress { stop: interrupt::stop(), ..RestoreProgress::default() };
+    let done = rollback::undo(zone, intent_log, threads(), &progress).map_err(|e| explained(out, zone, e))?;
     report::undone(out, intent_log, done.as_ref());
     match done {
         Some(done) => Ok(code_of(&done, false)),

@@ -13,10 +13,10 @@ use crate::support::{
     replace_by_link, set_mode, stop_when, text, thaw, tree, until, write_file,
 };
 
-const FOLDER: &str = ".zoneward-rollback-1";
+pub(super) const FOLDER: &str = ".zoneward-rollback-1";
 
 /// A tree without what a rollback keeps in it.
-fn live_tree(dir: &Path) -> Tree {
+pub(super) fn live_tree(dir: &Path) -> Tree {
     let kept = |p: &Path| p.components().any(|c| c.as_os_str().to_string_lossy().starts_with(".zoneward-rollback-"));
     tree(dir).into_iter().filter(|e| !kept(&e.0)).collect()
 }
@@ -135,9 +135,14 @@ fn backups_are_refused_while_a_rollback_is_under_way() {
     b.init_and_back_up();
     let now = second(&b);
     b.expect(0, &["rollback", "1", "--apply"]);
-    // A disk that is not mounted: the undoing begins and cannot go on.
+    // The disk is not mounted, so the undo does not begin.
     fs::rename(src.join(FOLDER), b.path("away")).unwrap();
     b.says_all(1, &["rollback", "--undo"], &["ZW-1657", "is the right disk mounted"]);
+    assert_eq!(phase(&b).as_deref(), Some("swapped"));
+    fs::rename(b.path("away"), src.join(FOLDER)).unwrap();
+    // Now it begins, and cannot go on.
+    fs::rename(src.join(FOLDER).join("new"), b.path("away")).unwrap();
+    b.says(1, &["rollback", "--undo"], "ZW-1657");
     assert!(live_tree(&src)[1..] == was[1..], "nothing was moved");
     for args in [&["backup"][..], &["backup", "--synthetic"]] {
         b.says_all(4, args, &["ZW-1656", "a rollback to checkpoint 1"]);
@@ -147,7 +152,7 @@ fn backups_are_refused_while_a_rollback_is_under_way() {
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
     b.says(4, &["rollback", "1", "--apply"], "ZW-1651");
     b.says(4, &["rollback", "--release", "--apply"], "ZW-1651");
-    fs::rename(b.path("away"), src.join(FOLDER)).unwrap();
+    fs::rename(b.path("away"), src.join(FOLDER).join("new")).unwrap();
     b.expect(0, &["rollback", "--undo"]);
     assert!(live_tree(&src) == now);
     b.expect(0, &["backup"]);
@@ -319,7 +324,7 @@ fn each_node_puts_its_own_sources_back_and_only_those_wait() {
     assert!(o.status.code() == Some(3) && said.contains("belongs to another rollback"), "{said}");
     assert!(live_tree(&theirs) == was[2]);
     // While one of them is under way, nobody backs up what it can read.
-    let kept = mine.join(format!(".zoneward-rollback-{seq}"));
+    let kept = mine.join(format!(".zoneward-rollback-{seq}/new"));
     fs::rename(&kept, zone.path("away")).unwrap();
     let o = zone.run(0, &["rollback", "--undo"]);
     assert!(text(&o).contains("ZW-1657"), "{}", text(&o));

@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use zoneward_base::message::Text;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
+use super::super::changes::Changes;
 use super::super::intent_log::{DirAttributes, HeldDir};
 use super::*;
 
@@ -111,6 +112,7 @@ impl Bench {
             logs: Vec::new(),
             stay: if only.is_none() { vec![PathBytes(b"cache".to_vec())] } else { Vec::new() },
             spared: if only.is_none() { [PathBytes(b"d/e/film".to_vec())].into() } else { Default::default() },
+            changes: Changes::all(),
             held: if only.is_none() { [held("d", 0o750), held("d/e", 0o755)].into() } else { Default::default() },
             folder: if only.is_none() { FOLDER.into() } else { format!("{FOLDER}-{i}") },
             step: SwapStep::Waiting,
@@ -119,6 +121,7 @@ impl Bench {
             ajar: None,
             files: 1,
             bytes: 1,
+            unchanged_bytes: 0,
         };
         let swaps = vec![swap(1, "src", None), swap(2, "", Some("file")), swap(3, "", Some("gone"))];
         let intent_log = RollbackLog::new(CheckpointId([1; 16]), 7, 1, swaps);
