@@ -162,7 +162,7 @@ impl Store {
     ///
     /// The store writes the same bytes as raft would: the first command makes this node the only voter and the leader.
     pub fn propose(&mut self, time_ms: u64, node: NodeId, command: Command) -> Result<CommandOutcome, StoreError> {
-        self.propose_with(Durability::Immediate, time_ms, node, command)
+        self.propose_with(Durability::Immediate, time_ms, node, &[command])
     }
 
     /// Like [`propose`](Self::propose), but the command becomes durable only with the next one that is synced.
@@ -172,28 +172,71 @@ impl Store {
         node: NodeId,
         command: Command,
     ) -> Result<CommandOutcome, StoreError> {
-        self.propose_with(Durability::None, time_ms, node, command)
+        self.propose_with(Durability::None, time_ms, node, &[command])
     }
 
+    /// Like [`propose`](Self::propose) for several commands, in one transaction: a record that they all change is
+    /// written once. If one is refused, those before it are durable.
+    pub fn propose_all(&mut self, time_ms: u64, node: NodeId, commands: &[Command]) -> Result<(), StoreError> {
+        self.propose_with(Durability::Immediate, time_ms, node, commands).map(drop)
+    }
+
+    /// Returns the outcome of the last command.
     fn propose_with(
         &mut self,
         durability: Durability,
         time_ms: u64,
         node: NodeId,
-        command: Command,
+        commands: &[Command],
     ) -> Result<CommandOutcome, StoreError> {
         if self.ledger.poisoned {
             return Err(StoreError::Poisoned);
         }
         self.migrate_alone()?;
         let mut lead = self.lead(node)?;
-        let entry = CommandEntry::for_zone(&self.state, time_ms, node, &command)?;
+        let checkpoints_before = self.state.checkpoints.clone();
+        let mut applied = Vec::new();
+        let result = commands
+            .iter()
+            .try_for_each(|command| self.apply_next(&mut lead, time_ms, node, command).map(|done| applied.push(done)));
+        if let Some(last) = applied.last() {
+            let changed = applied.iter().flat_map(|done| done.rows.iter().copied());
+            let written = changed.chain(rows::followers(&checkpoints_before, &self.state)).collect();
+            // Until this succeeds, the state in memory is ahead of the disk. If it fails, the state is not used any more.
+            self.commit(durability, lead, last.id, written)?;
+        }
+        let mut last_outcome = CommandOutcome::Done;
+        for AppliedCommand { id, command, name, outcome, rows } in applied {
+            let entry = AppliedEntry {
+                revision: id.index,
+                time_ms,
+                by: node,
+                command: &command,
+                outcome: &outcome,
+                rows: &rows,
+                name,
+                history: false,
+            };
+            events::tell(&self.state, &entry);
+            last_outcome = outcome;
+        }
+        result.map(|()| last_outcome)
+    }
+
+    /// Applies a command to the state in memory, and adds its log entry to `lead`. An error changes nothing.
+    fn apply_next(
+        &mut self,
+        lead: &mut Lead,
+        time_ms: u64,
+        node: NodeId,
+        command: &Command,
+    ) -> Result<AppliedCommand, StoreError> {
+        let entry = CommandEntry::for_zone(&self.state, time_ms, node, command)?;
         let index = lead.last.map_or(0, |id| id.index + 1);
         let before = (self.state.revision, self.state.last_time_ms);
         // Applies the command as any other node would decode it.
         let command = entry.command()?;
         let name = events::name_before(&self.state, node, &command);
-        let checkpoints_before = self.state.checkpoints.clone();
         let state = Arc::make_mut(&mut self.state);
         let (outcome, rows) = apply(state, index, time_ms, node, &command);
         if let CommandOutcome::Refused(refusal) = outcome {
@@ -202,23 +245,8 @@ impl Store {
         }
         let id = LogId::new(CommittedLeaderId::new(lead.vote.leader_id().term, node), index);
         lead.entries.push(LogEntry { log_id: id, payload: EntryPayload::Normal(entry) });
-        let written = rows.iter().copied().chain(rows::followers(&checkpoints_before, &self.state)).collect();
-        // Until this succeeds, the state in memory is ahead of the disk. If it fails, the state is not used any more.
-        self.commit(durability, lead, id, written)?;
-        let revision = index;
-        let by = node;
-        let applied = AppliedEntry {
-            revision,
-            time_ms,
-            by,
-            command: &command,
-            outcome: &outcome,
-            rows: &rows,
-            name,
-            history: false,
-        };
-        events::tell(&self.state, &applied);
-        Ok(outcome)
+        lead.last = Some(id);
+        Ok(AppliedCommand { id, command, name, outcome, rows })
     }
 
     /// Applies all logged entries, even those that may not be committed.
@@ -297,6 +325,15 @@ impl Store {
             purged.map_or(Ok(()), |upto| ledger::purge(batch, upto))
         })
     }
+}
+
+struct AppliedCommand {
+    id: LogId,
+    command: Command,
+    /// From [`events::name_before`].
+    name: Option<String>,
+    outcome: CommandOutcome,
+    rows: BTreeSet<StateRow>,
 }
 
 /// The vote, membership and entries that are written together with a command.

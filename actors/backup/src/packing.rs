@@ -122,7 +122,8 @@ pub(crate) fn pack_sources(
     }
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a backup in progress" })?;
-    let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
+    let followed = Default::default();
+    let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads, followed };
     let mut planned = Vec::new();
     let mut refused = Vec::new();
     let mut reachable_base = ReachableBase::of(zone, answers);
@@ -252,8 +253,10 @@ fn pack_all(
             // Without the ledger, the next backup scans.
             dropped("summarize a watched source", round.end(zone, checkpoint, report.unread_scope()));
         }
-        finish_task(zone, checkpoint, report)?;
     }
+    fsx::point("finish-task:before");
+    zone.propose_all(packed.sources.iter().flat_map(|report| finish_task(checkpoint, report)))?;
+    fsx::point("finish-task:after");
     Ok(packed)
 }
 
@@ -313,21 +316,16 @@ fn raise_copies(
     Ok(())
 }
 
-fn finish_task(zone: &mut Zone, checkpoint: CheckpointId, report: &SourceReport) -> Result<(), ZoneError> {
-    fsx::point("finish-task:before");
-    if let Some(step) = report.read.clone() {
-        zone.propose(Command::Continuous { checkpoint, source: report.source, step })?;
-    }
-    zone.propose(Command::FinishTask {
+fn finish_task(checkpoint: CheckpointId, report: &SourceReport) -> impl Iterator<Item = Command> {
+    let step = report.read.clone().map(|step| Command::Continuous { checkpoint, source: report.source, step });
+    step.into_iter().chain([Command::FinishTask {
         checkpoint,
         source: report.source,
         stats: report.stats(),
         warnings: report.warnings(),
         ground: Some(report.ground.clone()),
         entries: report.counts.files + report.counts.dirs + report.counts.others,
-    })?;
-    fsx::point("finish-task:after");
-    Ok(())
+    }])
 }
 
 /// Packs sources of one [`SectorGroup`], and adds the result to `total`. Returns those that need a second pass, with
@@ -359,18 +357,16 @@ fn pack_group(
     let keys = zone.keys().clone();
     let table = zone.table().clone();
     let opener = zone.opener();
-    let mut todo = Vec::new();
+    let mut todo = Vec::from_iter(group.into_iter().map(|planned| (planned, LayerId::random())));
     let mut later_rounds = Vec::new();
     let mut merges = compaction::MergeQueue::default();
-    for mut planned in group {
-        let layer = LayerId::random();
-        if planned.survey.any_change {
-            let full = planned.compare != CompareMode::Changes || planned.base.is_empty();
-            zone.propose(Command::OpenLayer { layer, checkpoint, source: planned.source.id, full })?;
-        }
-        later_rounds.push(rounds::LaterRounds::open(zone, &opener, checkpoint, &mut planned)?);
-        merges.open(zone, &opener, checkpoint, &mut planned)?;
-        todo.push((planned, layer));
+    zone.propose_all(todo.iter().filter(|(planned, _)| planned.survey.any_change).map(|(planned, layer)| {
+        let full = planned.compare != CompareMode::Changes || planned.base.is_empty();
+        Command::OpenLayer { layer: *layer, checkpoint, source: planned.source.id, full }
+    }))?;
+    for (planned, _) in &mut todo {
+        later_rounds.push(rounds::LaterRounds::open(zone, &opener, checkpoint, planned)?);
+        merges.open(zone, &opener, checkpoint, planned)?;
     }
     let mut layers = Vec::from_iter(todo.iter().map(|(_, layer)| *layer));
     layers.extend(later_rounds.iter().flat_map(|rounds| rounds.layers()));

@@ -19,6 +19,9 @@ pub fn was_found_in(database: &Source, folder: &Source) -> bool {
 
 /// The folder source in which a database server was found.
 pub fn folder_of<'a>(state: &'a State, database: &Source) -> Option<&'a Source> {
+    if !database.is_database() {
+        return None;
+    }
     state.sources.values().find(|folder| was_found_in(database, folder))
 }
 

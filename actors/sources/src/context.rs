@@ -8,6 +8,8 @@ use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 
+use crate::link::FollowedPaths;
+
 /// The node that is to read a source. Checks need neither keys nor targets.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadingDevice<'a> {
@@ -30,6 +32,8 @@ pub struct Pass<'a> {
     /// The user has confirmed that missing content is permanently gone.
     pub allow_empty: bool,
     pub stop: &'a Arc<AtomicBool>,
+    /// Shared by the passes over all sources of one backup.
+    pub followed: &'a FollowedPaths,
 }
 
 /// The reason for a pass. Only a backup runs commands and makes snapshots.

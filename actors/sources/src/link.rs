@@ -4,6 +4,7 @@
 //! root, this user and the destination's owner may be able to write in the link's folder. A link to an entry of the
 //! same folder is always followed, because whoever can write there could also rename that entry.
 
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
 use std::io;
@@ -12,6 +13,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, open};
 use zoneward_model::records::{Checkpoint, Source, State, TaskState};
 use zoneward_sectors::extract::{DisplacedFolders, ExtractRoot, FolderPresence};
@@ -43,8 +45,32 @@ pub fn follow(path: &Path) -> Result<ResolvedPath, ZoneError> {
     follow_on(&mut Shares::default(), path)
 }
 
+/// Follows each path once, for a task that looks at the paths of all sources for each source. It must not outlive that
+/// task, because links change.
+#[derive(Debug, Default)]
+pub struct FollowedPaths(Mutex<FollowedSoFar>);
+
+#[derive(Debug, Default)]
+struct FollowedSoFar {
+    shares: Option<Shares>,
+    paths: HashMap<OsString, Option<Arc<ResolvedPath>>>,
+}
+
+impl FollowedPaths {
+    /// Like [`follow`]. `None` for a path that cannot be followed.
+    pub fn follow(&self, path: &Path) -> Option<Arc<ResolvedPath>> {
+        let FollowedSoFar { shares, paths } = &mut *self.0.lock();
+        if let Some(known) = paths.get(path.as_os_str()) {
+            return known.clone();
+        }
+        let resolved = follow_on(shares.get_or_insert_default(), path).ok().map(Arc::new);
+        paths.insert(path.into(), resolved.clone());
+        resolved
+    }
+}
+
 /// Follows the links in one of several paths. Each share is probed once.
-pub(crate) fn follow_on(shares: &mut Shares, path: &Path) -> Result<ResolvedPath, ZoneError> {
+fn follow_on(shares: &mut Shares, path: &Path) -> Result<ResolvedPath, ZoneError> {
     let cannot = |why: io::Error| ZoneError::Source { path: path.to_owned(), source: why };
     let mut at = PathBuf::from("/");
     let mut links = 0;

@@ -72,7 +72,7 @@ pub fn look(
     admit_folder(zone, source)?;
     let watch = FolderWatch::shared(zone.node(), source.id);
     watch.aim(zone, source)?;
-    let pass = Pass { zone, purpose: PassPurpose::Backlog, allow_empty: false, stop };
+    let pass = Pass { zone, purpose: PassPurpose::Backlog, allow_empty: false, stop, followed: &Default::default() };
     let mut tree = FolderTree::open(pass, source, located(zone.state(), zone.node(), source)?)?;
     let stored = StoredCatalog { chain: watch.outlines.of(zone, layers, stop)?, changed: changed.clone() };
     let mut survey = match stored.survey(&tree, scope.clone(), THREADS, stop)? {

@@ -297,7 +297,7 @@ impl Zone {
     }
 
     pub fn opener_with(&self, owner: Option<Arc<OwnerKeys>>) -> SectorOpener {
-        SectorOpener::new(self.state(), self.targets.clone(), OpenerContext { owner, ..self.opener_context() })
+        SectorOpener::new(&self.state, self.targets.clone(), OpenerContext { owner, ..self.opener_context() })
     }
 
     pub(crate) fn opener_context(&self) -> OpenerContext {
@@ -347,12 +347,22 @@ impl Zone {
 
     /// Like [`Self::propose`], for a source that this node will never read.
     pub fn propose_without_consent(&mut self, command: Command) -> Result<(), ZoneError> {
+        let command = self.under_lease(command)?;
+        self.authority.propose_over(&mut self.state, command)
+    }
+
+    /// Proposes commands that need no consent, up to the first that fails.
+    pub fn propose_all(&mut self, commands: impl IntoIterator<Item = Command>) -> Result<(), ZoneError> {
+        let commands = commands.into_iter().map(|command| self.under_lease(command)).collect::<Result<_, _>>()?;
+        self.authority.propose_all(&mut self.state, commands)
+    }
+
+    fn under_lease(&self, command: Command) -> Result<Command, ZoneError> {
         self.refuse_after_cut(&command)?;
-        let command = match self.epoch {
+        Ok(match self.epoch {
             Some(epoch) => Command::Under { epoch, command: Box::new(command) },
             None => command,
-        };
-        self.authority.propose_over(&mut self.state, command)
+        })
     }
 }
 

@@ -8,14 +8,21 @@ pub mod birth_time;
 pub mod probe;
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zoneward_sectors::fsx;
 
 /// The most bytes that are read of the mount table.
 const LIST_LEN_MAX: u64 = 8 << 20;
+/// The kernel does not signal that a folder above a mount point was renamed, so the cached table also expires.
+const TABLE_TTL: Duration = Duration::from_millis(100);
 /// File systems on this machine's own disks and in its memory. A call to any other may block for ever.
 const LOCAL: [&str; 18] = [
     "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "iso9660", "jfs", "ntfs3", "overlay",
@@ -117,12 +124,39 @@ impl Mount {
     }
 }
 
-/// All mounts, in the order in which they were made.
-pub fn mounts() -> io::Result<Vec<Mount>> {
-    let mut text = Vec::new();
-    // A procfs file does not report its length.
-    fsx::open_read(Path::new("/proc/self/mountinfo"))?.take(LIST_LEN_MAX).read_to_end(&mut text)?;
-    Ok(text.split(|b| *b == b'\n').filter_map(parse).collect())
+/// The mount table as it was last read.
+struct MountTable {
+    /// The kernel signals each later mount and unmount on this file.
+    file: File,
+    read_at: Instant,
+    mounts: Arc<[Mount]>,
+}
+
+impl MountTable {
+    fn read() -> io::Result<Self> {
+        let read_at = Instant::now();
+        let file = fsx::open_read(Path::new("/proc/self/mountinfo"))?;
+        let mut text = Vec::new();
+        // A procfs file does not report its length.
+        (&file).take(LIST_LEN_MAX).read_to_end(&mut text)?;
+        Ok(Self { file, read_at, mounts: text.split(|b| *b == b'\n').filter_map(parse).collect() })
+    }
+
+    fn is_current(&self) -> bool {
+        let mut changes = [PollFd::new(&self.file, PollFlags::PRI)];
+        self.read_at.elapsed() < TABLE_TTL && poll(&mut changes, Some(&Timespec::default())) == Ok(0)
+    }
+}
+
+/// All mounts, in the order in which they were made. The table is parsed again only when it has changed.
+pub fn mounts() -> io::Result<Arc<[Mount]>> {
+    static CACHED: Mutex<Option<MountTable>> = Mutex::new(None);
+    let mut cached = CACHED.lock();
+    let table = match cached.take() {
+        Some(table) if table.is_current() => table,
+        _ => MountTable::read()?,
+    };
+    Ok(cached.insert(table).mounts.clone())
 }
 
 /// The mount that a path is on: that with the longest mount point above it, and of several there the last.

@@ -54,6 +54,22 @@ fn a_store_opens_again_with_the_same_state() {
 }
 
 #[test]
+fn commands_of_one_transaction_are_stored_up_to_the_first_refusal() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut single = Store::create(&dir.path().join("single.redb")).unwrap();
+    for command in s::story() {
+        single.propose(1000, s::node(), command).unwrap();
+    }
+    let path = dir.path().join("zone.redb");
+    let mut store = Store::create(&path).unwrap();
+    let commands = Vec::from_iter(s::story().into_iter().chain([s::create_zone()]));
+    assert!(matches!(store.propose_all(1000, s::node(), &commands), Err(StoreError::Refused(Refusal::ZoneExists))));
+    assert_eq!(store.state(), single.state());
+    drop(store);
+    assert_eq!(Store::open(&path).unwrap().state(), single.state());
+}
+
+#[test]
 fn missing_existing_busy_and_foreign_files_are_different_errors() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("zone.redb");

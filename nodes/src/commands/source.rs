@@ -135,7 +135,8 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
     let state = zone.state();
     let me = zone.node();
     let allowed: Vec<String> = zone.consent().paths()?.iter().map(|path| shown(path)).collect();
-    let permitted = state.sources.values().map(|s| Ok((s.id, is_permitted(zone.consent(), s)?)));
+    let followed = Default::default();
+    let permitted = state.sources.values().map(|s| Ok((s.id, is_permitted(zone.consent(), s, &followed)?)));
     let permitted = permitted.collect::<Result<BTreeMap<_, _>, ZoneError>>()?;
     let labels = |s: &Source| s.nodes.iter().map(|id| state.label(*id)).collect::<Vec<_>>();
     let column = |s: &Source| if s.nodes.is_empty() { word("(shared)") } else { labels(s).join(",") };

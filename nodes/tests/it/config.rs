@@ -471,3 +471,21 @@ fn a_limit_in_bits_is_refused_in_the_file_and_on_the_command_line() {
         expect(&b, 2, "[[limit]]\nwindow = '08:00-18:00'\nupload = '20Mb/s'", &["apply"]).contains("bits per second")
     );
 }
+
+#[test]
+fn file_calls_grow_linearly_with_the_number_of_sources() {
+    let [few, many] = [10, 40].map(|sources| {
+        let b = Bench::with_zone();
+        let mut file = String::new();
+        for n in 0..sources {
+            b.write(&format!("service{n}/file"), "content");
+            file += &format!("[[source]]\npath = 'service{n}'\n");
+        }
+        b.write("zone.toml", file);
+        let applied =
+            b.command(&["config", "apply", "zone.toml"]).env("ZONEWARD_FAULT_COUNT", b.path("calls")).output();
+        ended_with(0, &applied.unwrap());
+        fs::read_to_string(b.path("calls")).unwrap().trim().parse::<u64>().unwrap()
+    });
+    assert!(many < 5 * few, "{few} calls for 10 sources, {many} for 40");
+}

@@ -48,12 +48,13 @@ const READ_AGAIN: &str =
 /// The note for a source that has left the targets of other sources.
 const OWN_SECTORS: &str = "data that shared sectors with sources that use other targets is stored again";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct PackOptions {
     pub kind: CheckpointKind,
     pub dry_run: bool,
     pub allow_empty: bool,
     pub threads: usize,
+    pub followed: zoneward_sources::link::FollowedPaths,
 }
 
 /// Sources that were surveyed before their work was claimed.
@@ -243,7 +244,7 @@ pub(crate) fn plan_source(
     }
     let entries = zone.catalogs(&opener).entries(&base).map_err(|e| of_base(e.into()))?;
     let purpose = if request.dry_run { PassPurpose::DryRun } else { PassPurpose::Backup };
-    let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop };
+    let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop, followed: &request.followed };
     let mut round = match resumed {
         Some(checkpoint) => WatchRound::begin(pass, &source, checkpoint)?,
         None => None,

@@ -241,7 +241,7 @@ fn survey_all(
     tell: &mut dyn FnMut(PackEvent<'_>),
 ) -> Result<(SurveyedSources, Vec<ZoneError>), ZoneError> {
     let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
-    let options = PackOptions { kind, dry_run, allow_empty, threads };
+    let options = PackOptions { kind, dry_run, allow_empty, threads, followed: Default::default() };
     let mut surveyed = SurveyedSources::new();
     let mut refused = Vec::new();
     let mut reachable_base = ReachableBase::of(zone, &|_| false);

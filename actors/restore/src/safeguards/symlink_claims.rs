@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::extract;
@@ -43,7 +43,7 @@ pub(crate) struct SourceLayout {
 pub(crate) struct CheckpointClaims {
     trees: Vec<Tree>,
     unknown: Vec<PathBuf>,
-    mounts: OnceLock<Vec<Mount>>,
+    mounts: OnceLock<Arc<[Mount]>>,
     checkpoint: CheckpointId,
     /// Only a restore in place has one.
     history: Option<History>,

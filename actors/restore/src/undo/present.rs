@@ -53,7 +53,10 @@ pub(super) struct LiveFolder {
 
 impl LiveFolder {
     pub fn scan(zone: &Zone, source: &Admitted, base: &[LayerId], stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
-        let mut folder = prepare(Pass { zone, purpose: PassPurpose::Backlog, allow_empty: false, stop }, source)?;
+        let mut folder = prepare(
+            Pass { zone, purpose: PassPurpose::Backlog, allow_empty: false, stop, followed: &Default::default() },
+            source,
+        )?;
         let entries = zone.catalogs(&zone.opener()).entries(base)?;
         let base = SurveyBase::for_comparison(entries, CompareMode::WholeCatalog);
         let (changes, scanned) = folder.scan_again(base, SCAN_THREADS)?;

@@ -95,7 +95,8 @@ pub fn look(node: &Arc<RunningNode>, id: SourceId, stop: &Arc<AtomicBool>) -> Re
     }
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
     let base = SurveyBase::for_comparison(entries, CompareMode::Changes);
-    let pass = Pass { zone: &zone, purpose: PassPurpose::Backlog, allow_empty: true, stop };
+    let pass =
+        Pass { zone: &zone, purpose: PassPurpose::Backlog, allow_empty: true, stop, followed: &Default::default() };
     let counts = zoneward_sources::prepare(pass, source)?.survey(base, node.threads_now(), stop)?.scanned.counts;
     let bytes = Some(counts.changed_bytes);
     let files = counts.new + counts.changed;

@@ -7,14 +7,16 @@
 //! Nodes of one user on one machine can read the same files anyway. They share their consent through notes in that
 //! user's own folder.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use zoneward_model::commands::Command;
@@ -131,12 +133,24 @@ fn is_private(file: &Path) -> bool {
     is_own && !others_may_write
 }
 
+struct ParsedList {
+    bytes: Vec<u8>,
+    grants: Arc<Grants>,
+}
+
 /// Reads a list; `None` if there is none. A line that cannot be understood allows nothing.
-fn read(file: &Path) -> Result<Option<Grants>, StateDirError> {
+fn read(file: &Path) -> Result<Option<Arc<Grants>>, StateDirError> {
+    // A list has a line for each source, and is read for each source. So the same bytes are parsed only once.
+    static PARSED: Mutex<BTreeMap<PathBuf, ParsedList>> = Mutex::new(BTreeMap::new());
     let bytes = match fsx::read_limited(file, LIST.len_max) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(io_at("read", file))?,
     };
+    if let Some(parsed) = PARSED.lock().get(file)
+        && parsed.bytes == bytes
+    {
+        return Ok(Some(parsed.grants.clone()));
+    }
     let mut grants = Grants::new();
     for (i, line) in bytes.split(|b| *b == b'\n').enumerate() {
         if let Ok(grant) = serde_json::from_slice::<Grant>(line) {
@@ -145,6 +159,8 @@ fn read(file: &Path) -> Result<Option<Grants>, StateDirError> {
             warn!(line = i + 1, "a line of {} cannot be understood, and allows nothing", LIST.name());
         }
     }
+    let grants = Arc::new(grants);
+    PARSED.lock().insert(file.to_owned(), ParsedList { bytes, grants: grants.clone() });
     Ok(Some(grants))
 }
 
@@ -156,9 +172,9 @@ fn edit(file: &Path, initial: impl Fn() -> Grants, change: impl Fn(&mut Grants))
     // Some network file systems lock no folders. Two changes at once may then lose one, which allows less.
     dropped("lock the list of allowed sources", lock.lock());
     let before = read(file)?;
-    let mut all = before.clone().unwrap_or_else(initial);
+    let mut all = before.as_deref().cloned().unwrap_or_else(initial);
     change(&mut all);
-    if before.as_ref() == Some(&all) {
+    if before.as_deref() == Some(&all) {
         return Ok(());
     }
     let mut text = Vec::new();
@@ -215,6 +231,9 @@ impl Consent<'_> {
     }
 
     fn add(&self, grant: Grant) -> Result<(), StateDirError> {
+        if read(&LIST.path(self.home))?.is_some_and(|all| all.contains(&grant)) {
+            return Ok(());
+        }
         self.edit_own(|all| {
             all.insert(grant.clone());
         })
@@ -247,16 +266,13 @@ impl Consent<'_> {
     }
 
     /// The notes, if only this user can have written them.
-    fn read_notes(&self) -> Grants {
-        let Some(file) = self.notes() else { return Grants::new() };
-        if !is_private(&file) {
-            return Grants::new();
-        }
+    fn read_notes(&self) -> Arc<Grants> {
+        let Some(file) = self.notes().filter(|file| is_private(file)) else { return Arc::default() };
         match read(&file) {
             Ok(notes) => notes.unwrap_or_default(),
             failed => {
                 dropped("read the records of other state directories", failed);
-                Grants::new()
+                Arc::default()
             }
         }
     }
@@ -270,20 +286,28 @@ impl Consent<'_> {
         }
     }
 
-    fn all(&self) -> Result<Grants, StateDirError> {
-        let mut all = read(&LIST.path(self.home))?.unwrap_or_else(|| self.asked());
-        all.extend(self.read_notes());
-        Ok(all)
+    fn own(&self) -> Result<Arc<Grants>, StateDirError> {
+        Ok(read(&LIST.path(self.home))?.unwrap_or_else(|| Arc::new(self.asked())))
+    }
+
+    /// Whether this very path is among the [`Self::paths`].
+    pub fn lists(&self, path: &Path) -> Result<bool, StateDirError> {
+        let allows = |grants: &Grants| {
+            let mut lines = grants.range(Grant::of(path, &[])..Grant::of(path, &[NodeId([u8::MAX; 16])]));
+            lines.any(|grant| grant.path_for(self.me).is_some())
+        };
+        Ok(allows(&*self.own()?) || allows(&self.read_notes()))
     }
 
     /// The paths that this node may read, each with all below it.
     pub fn paths(&self) -> Result<BTreeSet<PathBuf>, StateDirError> {
-        Ok(self.all()?.iter().filter_map(|grant| grant.path_for(self.me)).collect())
+        Ok(self.own()?.union(&self.read_notes()).filter_map(|grant| grant.path_for(self.me)).collect())
     }
 
     /// Whether the API token of this hash was created on this node.
     pub fn is_own_token(&self, token: Digest) -> Result<bool, StateDirError> {
-        Ok(self.all()?.contains(&Grant::Token { token }))
+        let grant = Grant::Token { token };
+        Ok(self.own()?.contains(&grant) || self.read_notes().contains(&grant))
     }
 
     /// Lets this node read a path and all below it.
@@ -306,7 +330,7 @@ impl Consent<'_> {
 
     /// The state directory's own list, if anything in it is write-only. Only then do callers look up a source's
     /// location, which may wait for a share.
-    fn with_closed(&self) -> Result<Option<Grants>, StateDirError> {
+    fn with_closed(&self) -> Result<Option<Arc<Grants>>, StateDirError> {
         let Some(all) = read(&LIST.path(self.home))? else { return Ok(None) };
         let has_closed = all.iter().any(|grant| matches!(grant, Grant::Closed { .. }));
         if has_closed { Ok(Some(all)) } else { Ok(None) }
@@ -315,9 +339,9 @@ impl Consent<'_> {
     /// The locations that are write-only on this node, whatever the zone's state says of their sources.
     pub fn write_only_places(&self) -> Result<Vec<PathBuf>, StateDirError> {
         let mut places = Vec::new();
-        for grant in self.with_closed()?.unwrap_or_default() {
+        for grant in self.with_closed()?.unwrap_or_default().iter() {
             if let Grant::Closed { write_only } = grant {
-                places.push(write_only.path());
+                places.push(write_only.clone().path());
             }
         }
         Ok(places)

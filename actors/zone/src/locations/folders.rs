@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use zoneward_model::health::safety_rating::{FoundLocation, PlaceDistance};
 use zoneward_model::planning::failure_domains::host_of;
@@ -24,7 +25,7 @@ const LINKS_MAX: usize = 40;
 /// A snapshot of this machine's mounts and network.
 pub(super) struct LocalMachine {
     pub network: Network,
-    mounts: Vec<Mount>,
+    mounts: Arc<[Mount]>,
     zone: ZoneId,
     /// The kernel's boot id. All containers on a machine share it.
     boot: String,
@@ -160,7 +161,7 @@ mod tests {
         std::fs::create_dir_all(at("a/b")).unwrap();
         std::os::unix::fs::symlink("a/../a", at("link")).unwrap();
         std::os::unix::fs::symlink("circle", at("circle")).unwrap();
-        let machine = LocalMachine { mounts: Vec::new(), ..LocalMachine::read(ZoneId::default()) };
+        let machine = LocalMachine { mounts: Arc::default(), ..LocalMachine::read(ZoneId::default()) };
         let found = ["link/b", "link/c", "circle"].map(|name| machine.resolved(&at(name), LINKS_MAX));
         assert_eq!(found, [Some(at("a/b")), None, None]);
     }

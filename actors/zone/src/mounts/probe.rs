@@ -198,7 +198,7 @@ pub fn is_read(source: &Path, place: &Path, left_out: &dyn Fn(&[u8]) -> bool) ->
 /// Decides which paths are safe to touch. Each share is probed once.
 #[derive(Debug)]
 pub struct Shares {
-    mounts: Vec<Mount>,
+    mounts: Arc<[Mount]>,
     /// Whether each share has answered, by the path that was probed.
     answers: HashMap<PathBuf, bool>,
     stop: Arc<AtomicBool>,
@@ -221,7 +221,7 @@ impl Shares {
         let fs_type = "nfs4".into();
         let device = "nas:/export".into();
         let dead = Mount { id: 2, parent: 1, number: "0:50".into(), root, point: point.into(), fs_type, device };
-        Self { mounts: vec![dead], answers: HashMap::from([(point.into(), false)]), stop: Arc::default() }
+        Self { mounts: Arc::new([dead]), answers: HashMap::from([(point.into(), false)]), stop: Arc::default() }
     }
 
     /// Whether a path is safe to access. No folder above it may be a link.

@@ -50,6 +50,11 @@ pub trait Authority: Send + Sync {
         Ok(())
     }
 
+    /// Commits commands in order, up to the first that fails. A store that is alone writes them in one transaction.
+    fn propose_all(&self, seen: &mut Arc<State>, commands: Vec<Command>) -> Result<(), ZoneError> {
+        commands.into_iter().try_for_each(|command| self.propose_over(seen, command))
+    }
+
     /// Tries a command once, for periodic work. `false` means that the zone has moved on, and refused it.
     fn offer(&self, command: Command) -> Result<bool, ZoneError> {
         match self.propose(command) {

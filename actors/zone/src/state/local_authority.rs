@@ -99,6 +99,17 @@ impl Authority for LocalAuthority {
         done
     }
 
+    fn propose_all(&self, seen: &mut Arc<State>, mut commands: Vec<Command>) -> Result<(), ZoneError> {
+        if commands.is_empty() {
+            return Ok(());
+        }
+        // The first one also commits a pending feature level or correction of dates.
+        self.propose_over(seen, commands.remove(0))?;
+        let done = self.inner.lock().store.propose_all(now_ms(), self.node, &commands);
+        *seen = self.view();
+        Ok(done?)
+    }
+
     fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
         let members = self.inner.lock().store.membership().clone();
         let votes = |node: NodeId| members.voter_ids().any(|voter| voter == node);

@@ -106,7 +106,6 @@ impl Zone {
         let has_tried_targets = !self.targets.is_empty() || !self.unreachable.is_empty();
         let has_private_copies = !self.private.is_empty();
         if has_tried_targets || has_private_copies {
-            // An opener is costly to make, and most lookups need none.
             let state = self.shared_state();
             let targets = self.targets.clone();
             let context = self.opener_context();

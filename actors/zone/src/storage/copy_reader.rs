@@ -158,7 +158,7 @@ impl std::fmt::Debug for SectorOpener {
 const OPEN_MAX: usize = 64;
 
 impl SectorOpener {
-    pub(crate) fn new(state: &State, targets: Targets, context: OpenerContext) -> Self {
+    pub(crate) fn new(state: &Arc<State>, targets: Targets, context: OpenerContext) -> Self {
         let table = context.table.clone();
         let copies = Arc::new(SectorCopies::new(state, targets, context));
         Self(Arc::new(Inner { copies, table, open: Mutex::default(), opening: Mutex::default() }))

@@ -33,6 +33,9 @@ pub enum SourceName<'a> {
 impl<'a> SourceName<'a> {
     /// Finds the kind of any text. [`Self::is_valid`] checks the rest.
     pub fn parse(text: &'a [u8]) -> Self {
+        if text.starts_with(b"/") {
+            return Self::Path(text);
+        }
         if let Some(rest) = text.strip_prefix(DFS_SCHEME.as_bytes()) {
             return Self::Dfs(rest);
         }

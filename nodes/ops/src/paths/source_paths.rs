@@ -9,7 +9,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State, TargetRecord};
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sources::kinds::folder::not_storable;
-use zoneward_sources::link::follow;
+use zoneward_sources::link::{FollowedPaths, follow};
 use zoneward_targets::Url;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
@@ -85,7 +85,7 @@ fn own_link(path: &Path) -> Option<PathBuf> {
 
 /// Finds a source by its own path, one with links above it, or its current real path. The result has one for each node
 /// among these sources that has the path.
-pub fn find<'s>(among: &[&'s Source], path: &Path) -> Option<Vec<&'s Source>> {
+pub fn find<'s>(among: &[&'s Source], path: &Path, followed: &FollowedPaths) -> Option<Vec<&'s Source>> {
     let sources_at = |path: &Path| {
         let all: Vec<_> = among.iter().copied().filter(|s| s.path == path.as_os_str().as_bytes()).collect();
         (!all.is_empty()).then_some(all)
@@ -103,7 +103,7 @@ pub fn find<'s>(among: &[&'s Source], path: &Path) -> Option<Vec<&'s Source>> {
     let real = follow(path).ok()?.path;
     let leads_there = |s: &&Source| {
         let own = Path::new(OsStr::from_bytes(&s.path));
-        own.is_absolute() && follow(own).is_ok_and(|led| led.made_ms.is_some() && led.path == real)
+        own.is_absolute() && followed.follow(own).is_some_and(|led| led.made_ms.is_some() && led.path == real)
     };
     sources_at(&real).or_else(|| {
         let mut all = among.iter().copied().filter(leads_there);

@@ -128,7 +128,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
         (Some(old), _) => old.clone(),
     };
     let was_listed = match cx.consent(&state) {
-        Some(consent) => consent.paths()?.contains(&folder),
+        Some(consent) => consent.lists(&folder)?,
         None => false,
     };
     let put = SourcePut { settings: &request.settings, dry_run: request.dry_run, seen: None, notes };

@@ -93,7 +93,7 @@ pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Resul
     };
     consent.disallow(&path)?;
     let is_still_permitted = match source {
-        Some(source) => is_permitted(consent, source)? == Some(true),
+        Some(source) => is_permitted(consent, source, &Default::default())? == Some(true),
         None => false,
     };
     let mut warnings = Vec::new();

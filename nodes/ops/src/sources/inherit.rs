@@ -14,9 +14,14 @@ use crate::OpContext;
 use crate::errors::Failure;
 use crate::text::units::show_path;
 
+fn is_restricted(source: &Source) -> bool {
+    source.write_only || !source.targets.is_empty()
+}
+
 /// Gives a new source the restrictions of the sources around it.
 pub(super) fn restrict_new(state: &State, source: &mut Source) {
-    let mut around = Vec::from_iter(state.sources.values().filter(|outer| place_in(state, outer, source).is_some()));
+    let restricted = state.sources.values().filter(|outer| is_restricted(outer));
+    let mut around = Vec::from_iter(restricted.filter(|outer| place_in(state, outer, source).is_some()));
     around.sort_by_key(|outer| std::cmp::Reverse(outer.path.len()));
     for outer in around {
         source.write_only |= outer.write_only;
@@ -29,14 +34,14 @@ pub(super) fn restrict_new(state: &State, source: &mut Source) {
 /// Passes a folder's new settings on to the sources inside it. Returns a note for each that has changed.
 pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &Source) -> Result<Vec<Text>, Failure> {
     let state = cx.state();
-    let is_tightened = before.is_none_or(|before| is_stricter(folder, before));
+    let is_tightened = is_restricted(folder) && before.is_none_or(|before| is_stricter(folder, before));
     let has_new_patterns = before.is_some_and(|before| before.excludes != folder.excludes);
     let mut notes = Vec::new();
     for inner in state.sources.values() {
         let is_own_database = was_found_in(inner, folder);
-        let name = show_path(&inner.path);
         if is_own_database && has_new_patterns && is_excluded(&state, cx.me(), inner) {
             super::remove(cx, inner.id, None)?;
+            let name = show_path(&inner.path);
             notes.push(t!("the source {name} was removed, because its data is now excluded. Its backups are kept"));
             continue;
         }
@@ -52,6 +57,7 @@ pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &So
         };
         if settings.write_only.is_some() || settings.targets.is_some() || settings.copies.is_some() {
             super::change(cx, ChangeSource { id: inner.id, readers: None, settings, seen: None })?;
+            let name = show_path(&inner.path);
             notes.push(t!("the source {name} is inside this one, and has inherited its settings"));
         }
     }

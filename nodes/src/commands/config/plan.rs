@@ -5,6 +5,7 @@
 //! 2. An online rehearsal takes only those steps, and also tries their servers.
 //! 3. The steps are taken in the real zone.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use clap::FromArgMatches;
@@ -16,6 +17,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::notifications::channels::delivery_state::DeliveryState;
 use zoneward_ops::retention::OwnerKeyPrompt;
 use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sources::link::FollowedPaths;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
@@ -176,6 +178,9 @@ pub struct ConfigSession<'a> {
     /// These two are outside the state. A dry run changes only the copies here.
     pub channels: DeliveryState,
     pub people: Browsers,
+    /// The tables of all sources share these two, so that the disk is not searched again for each.
+    pub followed: FollowedPaths,
+    pub missing_folders: OnceCell<Vec<Vec<u8>>>,
     /// The table and id of each record that an entry has named so far.
     named: BTreeSet<(&'static str, String)>,
 }
@@ -184,7 +189,17 @@ impl<'a> ConfigSession<'a> {
     pub fn new(Applier { g, file, owner }: Applier<'a>, zone: &'a mut Zone) -> Result<Self, Failure> {
         let channels = tables::channels::newest(g, zone)?;
         let people = tables::people::stored(zone)?;
-        Ok(Self { g, file, owner, zone, channels, people, named: BTreeSet::new() })
+        Ok(Self {
+            g,
+            file,
+            owner,
+            zone,
+            channels,
+            people,
+            followed: FollowedPaths::default(),
+            missing_folders: OnceCell::new(),
+            named: BTreeSet::new(),
+        })
     }
 
     pub fn state(&self) -> &State {

@@ -36,7 +36,7 @@ pub(crate) fn find_source_ever(zone: &Zone, text: &OsStr) -> Result<SourceId, Fa
     let groups = [(&state.sources, true), (&state.former, true), (&state.sources, false), (&state.former, false)];
     for (all, is_on) in groups.into_iter().filter(|(_, is_on)| *is_on || device.is_none()) {
         let among: Vec<&Source> = all.values().filter(|s| s.is_on(on) == is_on).collect();
-        let found = source_paths::find(&among, path).unwrap_or_default();
+        let found = source_paths::find(&among, path, &Default::default()).unwrap_or_default();
         let Some(newest) = found.iter().max_by_key(|s| s.added_ms) else { continue };
         if found.iter().any(|s| s.clashes(newest)) {
             return Err(AmbiguousPath(found.iter().map(|s| state.full_name(s)).collect()).into());

@@ -81,8 +81,9 @@ pub(crate) fn lasting_points() -> BTreeSet<String> {
 
 /// Where something is mounted inside a directory, or on it if that is asked for.
 pub fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
-    let points = mounts()?.into_iter().map(|m| m.point);
-    Ok(points.filter(|p| p.starts_with(dir) && (and_on || p != dir)).collect())
+    let all = mounts()?;
+    let points = all.iter().map(|m| &m.point);
+    Ok(points.filter(|p| p.starts_with(dir) && (and_on || *p != dir)).cloned().collect())
 }
 
 fn mount_of(path: &Path, mounts: &[Mount]) -> Result<SourceMounts, ZoneError> {

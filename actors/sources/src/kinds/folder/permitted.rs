@@ -14,11 +14,15 @@ use zoneward_zone::util::log::dropped;
 
 use crate::consent::allowed;
 use crate::kinds::folder::mounts::{is_on_share, share_of};
-use crate::link::follow;
+use crate::link::{FollowedPaths, follow};
 use crate::{ReadingDevice, live_path, source_path};
 
 /// Whether a path is an allowed one, or leads into one. A link that was allowed itself may lead anywhere.
 pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
+    leads_into(allowed, place, &FollowedPaths::default())
+}
+
+fn leads_into(allowed: &BTreeSet<PathBuf>, place: &Path, followed: &FollowedPaths) -> bool {
     if allowed.contains(place) {
         return true;
     }
@@ -28,7 +32,7 @@ pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
     }
     // An allowed path may have links too. They are followed last, because that needs file system access.
     for path in allowed {
-        if let Ok(led) = follow(path)
+        if let Some(led) = followed.follow(path)
             && live.path.starts_with(&led.path)
         {
             return true;
@@ -66,14 +70,22 @@ pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
 }
 
 /// Whether this node may read a source; `None` if it is not one of its readers.
-pub fn is_permitted(consent: Consent<'_>, source: &Source) -> Result<Option<bool>, ZoneError> {
+pub fn is_permitted(
+    consent: Consent<'_>,
+    source: &Source,
+    followed: &FollowedPaths,
+) -> Result<Option<bool>, ZoneError> {
     if source.workload().is_some() && source.is_on(consent.me) {
         return Ok(Some(allowed::has_workload(consent.home, source, allowed::WorkloadUse::Read)?));
     }
     let Some(place) = consent.state.folder_read_by(consent.me, source) else {
         return Ok(None);
     };
-    Ok(Some(is_listed(&consent.paths()?, &place) || is_common(consent.me, source, &place)))
+    Ok(Some(
+        consent.lists(&place)?
+            || leads_into(&consent.paths()?, &place, followed)
+            || is_common(consent.me, source, &place),
+    ))
 }
 
 /// Fails unless this node may read a source. The refusal reveals nothing about the path to the zone.
@@ -82,6 +94,7 @@ pub(super) fn require(here: ReadingDevice<'_>, source: &Source) -> Result<(), Zo
     let consent = Consent { home, state, me };
     consent.begin();
     if let Some(place) = live_path(state, me, &source.path)
+        && !consent.lists(&place)?
         && !is_listed(&consent.paths()?, &place)
     {
         if !is_common(me, source, &place) {

@@ -75,7 +75,7 @@ impl FolderTree {
         }
         let rules = FolderRules::of(zone, source, &live)?;
         let rules = if pass.purpose == PassPurpose::DryRun { rules.weighed(source, &live) } else { rules };
-        let rules = if pass.allow_empty { rules } else { rules.keeping(lost_in(zone, source, &live, &left_out)?) };
+        let rules = if pass.allow_empty { rules } else { rules.keeping(lost_in(pass, source, &live, &left_out)?) };
         let home = zone.home.dir().to_owned();
         let prepared = match pass.purpose {
             PassPurpose::Backup => {

@@ -10,13 +10,13 @@ use zoneward_model::records::{CheckpointKind, InnerMount, Source};
 use zoneward_sectors::scan::walk::ExcludeFilter;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::mounts::probe::{Shares, is_read};
+use zoneward_zone::mounts::probe::is_read;
 use zoneward_zone::util::paths::typed;
 
 use crate::kinds::folder::mounts::{away, holds, mounts_of_path};
-use crate::link::{as_led, follow_on};
+use crate::link::as_led;
 use crate::lookup::place_of;
-use crate::{files_of, source_path};
+use crate::{Pass, files_of, source_path};
 
 /// How the user confirms that this source, and no other, is fine.
 fn say_so(zone: &Zone, source: &Source) -> Text {
@@ -36,13 +36,13 @@ pub struct UnknownPath {
 
 /// The lost paths in a source that is at `live`.
 pub fn lost_in(
-    zone: &Zone,
+    pass: Pass<'_>,
     source: &Source,
     live: &Path,
     left_out: &ExcludeFilter,
 ) -> Result<Vec<UnknownPath>, ZoneError> {
-    let mut all = mounts_in(zone, source, live, left_out)?;
-    all.extend(sources_in(zone, source, live, left_out));
+    let mut all = mounts_in(pass.zone, source, live, left_out)?;
+    all.extend(sources_in(pass, source, live, left_out));
     all.sort_by(|a, b| a.path.cmp(&b.path));
     all.dedup_by(|b, a| a.path == b.path);
     Ok(all)
@@ -105,17 +105,17 @@ pub(super) fn stored_in(zone: &Zone, source: &Source, mut folders: BTreeSet<Stri
 }
 
 /// Other sources of this node that are in it, held files, and would be refused now.
-fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Vec<UnknownPath> {
+fn sources_in(pass: Pass<'_>, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Vec<UnknownPath> {
+    let zone = pass.zone;
     let state = zone.state();
     let me = zone.node();
     let others = state.sources.values().filter(|s| s.id != source.id && state.can_read(me, s));
-    let mut shares = Shares::default();
     let lost = |other: &Source| {
         // One that cannot be followed is elsewhere, or nowhere.
-        let place = follow_on(&mut shares, &place_of(state, me, other).ok()?).ok()?.path;
+        let place = &pass.followed.follow(&place_of(state, me, other).ok()?)?.path;
         let path = place.strip_prefix(live).ok().filter(|p| !p.as_os_str().is_empty())?;
-        let is_seen = is_read(live, &place, &|inside| left_out(inside, true));
-        (is_seen && is_odd(zone, other, &place)).then(|| UnknownPath {
+        let is_seen = is_read(live, place, &|inside| left_out(inside, true));
+        (is_seen && is_odd(zone, other, place)).then(|| UnknownPath {
             path: path.as_os_str().as_bytes().to_vec(),
             why: t!(
                 "the source {} is no longer the same as before: {}",

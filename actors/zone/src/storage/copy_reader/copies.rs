@@ -104,7 +104,7 @@ pub(super) struct SectorCopies {
     targets: Targets,
     timeouts: HashMap<TargetId, Arc<CircuitBreaker>>,
     pub context: OpenerContext,
-    state: State,
+    state: Arc<State>,
     spare: Mutex<HashMap<CopyId, FallbackCopy>>,
     troubles: Mutex<CopyProblems>,
     pub read_bytes: Arc<AtomicU64>,
@@ -158,7 +158,7 @@ fn shows_wrong_bytes(failure: &SectorReadError) -> bool {
 }
 
 impl SectorCopies {
-    pub fn new(state: &State, targets: Targets, context: OpenerContext) -> Self {
+    pub fn new(state: &Arc<State>, targets: Targets, context: OpenerContext) -> Self {
         let timeouts = targets.keys().map(|id| (*id, Arc::default())).collect();
         Self {
             targets,

@@ -287,7 +287,8 @@ fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Tex
 }
 
 fn consent_warning(cx: &OpContext, source: &Source) -> Result<Option<Text>, Failure> {
-    let allowed = cx.consent(&cx.state()).map(|consent| is_permitted(consent, source)).transpose()?;
+    let allowed =
+        cx.consent(&cx.state()).map(|consent| is_permitted(consent, source, &Default::default())).transpose()?;
     Ok(if allowed.flatten() == Some(false) { Some(Text::from(NOT_ALLOWED)) } else { None })
 }
 

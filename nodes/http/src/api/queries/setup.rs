@@ -160,7 +160,9 @@ pub async fn allowed(api: &Data<Api>, source: &str) -> Result<Allowed, Problem> 
     let state = api.now();
     let node = Arc::clone(&api.node);
     let source = known_source(&state, source)?.clone();
-    let look = move || node.parts.as_ref().map_or(Ok(None), |parts| is_permitted(parts.consent(&state), &source));
+    let look = move || {
+        node.parts.as_ref().map_or(Ok(None), |parts| is_permitted(parts.consent(&state), &source, &Default::default()))
+    };
     Ok(Allowed { allowed: aside(look).await?.map_err(|e| Problem::internal(api.outside(&chain(&e))))? })
 }
 

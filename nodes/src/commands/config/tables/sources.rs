@@ -3,6 +3,7 @@
 //! Any node puts a source into the zone, but only its own node allows it. That node allows nothing that the file does
 //! not say: another node may have added a command to the source.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ pub fn is_allowed(session: &ConfigSession, source: &Source) -> Result<bool, Fail
     if !source.is_on(session.me()) {
         return Ok(true);
     }
-    let may_read = is_permitted(session.zone.consent(), source)? != Some(false);
+    let may_read = is_permitted(session.zone.consent(), source, &session.followed)? != Some(false);
     Ok(may_read && allowed::first_not_allowed(session.zone.home.dir(), source.id, &source.reading)?.is_none())
 }
 
@@ -154,14 +155,19 @@ pub fn at<'s>(session: &'s ConfigSession, path: &[u8], nodes: &[NodeId]) -> Vec<
     if found.is_empty() && is_meant(session.me()) {
         // The path may lead through a link.
         let own = Vec::from_iter(all().filter(|source| source.is_on(session.me())));
-        found.extend(source_paths::find(&own, Path::new(OsStr::from_bytes(path))).unwrap_or_default());
+        found.extend(
+            source_paths::find(&own, Path::new(OsStr::from_bytes(path)), &session.followed).unwrap_or_default(),
+        );
     }
     found
 }
 
+fn paths_in_file(session: &ConfigSession) -> impl Iterator<Item = Vec<u8>> {
+    session.file.of(&TABLE).filter_map(|entry| stored_path(session, entry.text("path")?).ok())
+}
+
 pub fn is_in_file(session: &ConfigSession, path: &[u8]) -> bool {
-    let mut paths = session.file.of(&TABLE).filter_map(|entry| stored_path(session, entry.text("path")?).ok());
-    paths.any(|named| named == path)
+    paths_in_file(session).any(|named| named == path)
 }
 
 /// The nodes that are to read an entry's source; none if it is shared. `None` if one has not joined.
@@ -306,23 +312,26 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
 
 /// A table with another path is another source. Whoever has only moved the folder probably wants its history.
 fn warn_of_move(session: &ConfigSession, new_path: &[u8]) {
-    let is_folder = |path: &[u8]| path.starts_with(b"/");
-    for old in session.state().sources.values() {
-        if is_folder(new_path)
-            && is_folder(&old.path)
-            && old.is_on(session.me())
-            && !is_in_file(session, &old.path)
-            && !Path::new(OsStr::from_bytes(&old.path)).exists()
-        {
-            let [from, to] = [old.path.as_slice(), new_path].map(show_path);
-            session.g.out().warn(t!(
-                "{to} is a new source, without the history of {from}. If that folder was moved, run this before you \
-                 apply the file: zoneward source move {} {}",
-                typed(&from),
-                typed(&to)
-            ));
-        }
+    if !new_path.starts_with(b"/") {
+        return;
     }
+    for old_path in session.missing_folders.get_or_init(|| missing_folders(session)) {
+        let [from, to] = [old_path.as_slice(), new_path].map(show_path);
+        session.g.out().warn(t!(
+            "{to} is a new source, without the history of {from}. If that folder was moved, run this before you \
+             apply the file: zoneward source move {} {}",
+            typed(&from),
+            typed(&to)
+        ));
+    }
+}
+
+/// The paths of this node's folder sources that are neither on the disk nor in the file.
+fn missing_folders(session: &ConfigSession) -> Vec<Vec<u8>> {
+    let in_file = BTreeSet::from_iter(paths_in_file(session));
+    let own = session.state().sources.values().filter(|source| source.is_on(session.me()));
+    let unlisted = own.map(|source| &source.path).filter(|path| path.starts_with(b"/") && !in_file.contains(*path));
+    unlisted.filter(|path| !Path::new(OsStr::from_bytes(path)).exists()).cloned().collect()
 }
 
 /// Whether the file says all that this node would allow with a source.

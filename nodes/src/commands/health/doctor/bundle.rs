@@ -6,6 +6,7 @@
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 use zoneward_base::message::Text;
@@ -56,7 +57,7 @@ struct Bundle<'a> {
     state: &'a State,
     me: Option<NodeId>,
     served: Option<&'a NodeStatus>,
-    mounts: Vec<Mount>,
+    mounts: Arc<[Mount]>,
 }
 
 /// `device-2`, or `device-?` for one that the zone no longer has.

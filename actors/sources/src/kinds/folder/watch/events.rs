@@ -124,7 +124,7 @@ pub(super) struct FileEvents {
     /// With links followed, and its device and inode.
     root: PathBuf,
     identity: (u64, u64),
-    mounts: Vec<Mount>,
+    mounts: Arc<[Mount]>,
     /// The value that [`USED`] may reach for this source.
     budget: usize,
     /// The watch of each path; `None` if this user may not read it.
