@@ -16,7 +16,7 @@ use self::restricted::RecordedPaths;
 use crate::source_path;
 
 pub(crate) fn patterns_of(source: &Source) -> Result<Excludes, ZoneError> {
-    Excludes::new(&source.excludes, false).map_err(|e| ZoneError::Pattern { path: source_path(source), source: e })
+    Excludes::new(&source.excludes).map_err(|e| ZoneError::Pattern { path: source_path(source), source: e })
 }
 
 /// The filter of a source: its patterns, and Zoneward's own files.

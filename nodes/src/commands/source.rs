@@ -184,7 +184,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.row("      write-only: restoring requires the owner's key");
         }
         for pattern in &s.excludes {
-            let slip = Excludes::new(std::slice::from_ref(pattern), false).err();
+            let slip = Excludes::new(std::slice::from_ref(pattern)).err();
             let slip = slip.map_or_else(Text::default, |e| t!("  CANNOT BE USED: it {}", e.problem));
             let label = word("excludes:");
             out.answer(format!("      {label} {}{}", zoneward_ops::text::escape::one_line(pattern), listed(&slip)));

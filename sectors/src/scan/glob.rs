@@ -22,14 +22,18 @@
 //! source that is somewhere below `foo`. There is no negation: a rule that brings back what
 //! another one takes away makes it hard to tell what is backed up, so `!` is refused by name.
 
+mod index;
 mod names;
 
+use std::cell::LazyCell;
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
 use unicode_normalization::UnicodeNormalization;
 use zoneward_base::message::messages;
+
+use index::PatternIndex;
 
 /// Patterns in one set.
 pub const PATTERNS_MAX: usize = 10_000;
@@ -99,13 +103,11 @@ impl fmt::Display for PatternError {
 #[derive(Clone, Debug, Default)]
 pub struct Excludes {
     patterns: Vec<Pattern>,
-    caches: bool,
+    index: PatternIndex,
 }
 
 impl Excludes {
-    /// Compiles patterns. `caches`: directories with a valid `CACHEDIR.TAG` are excluded too (see
-    /// [`Excludes::caches`]).
-    pub fn new(patterns: &[String], caches: bool) -> Result<Excludes, PatternError> {
+    pub fn new(patterns: &[String]) -> Result<Excludes, PatternError> {
         if let Some(extra) = patterns.get(PATTERNS_MAX) {
             return Err(named(None, extra, PatternProblem::TooMany));
         }
@@ -116,17 +118,11 @@ impl Excludes {
             let forms: [String; 2] = [pattern.nfc().collect(), pattern.nfd().collect()];
             compiled.extend(forms.iter().filter(|form| *form != pattern).filter_map(|form| Pattern::new(form).ok()));
         }
-        Ok(Excludes { patterns: compiled, caches })
-    }
-
-    /// Whether the walker looks for `CACHEDIR.TAG` in every directory and, where [`is_cachedir_tag`] holds, keeps the
-    /// directory and the tag and excludes the rest.
-    pub fn caches(&self) -> bool {
-        self.caches
+        Ok(Excludes { index: PatternIndex::new(&compiled), patterns: compiled })
     }
 
     pub fn is_empty(&self) -> bool {
-        self.patterns.is_empty() && !self.caches
+        self.patterns.is_empty()
     }
 
     /// Whether an entry is excluded, with all below it. `rel_path` is its path inside the source (empty for the
@@ -136,10 +132,27 @@ impl Excludes {
         if rel_path.is_empty() || self.patterns.is_empty() {
             return false;
         }
-        let path: Vec<&[u8]> = abs_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).collect();
-        let root_depth = path.len().saturating_sub(rel_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).count());
-        self.patterns.iter().any(|p| (is_dir || !p.dirs_only) && p.fits(&path, root_depth))
+        self.matching(rel_path, abs_path, is_dir).max().is_some()
     }
+
+    /// The positions of the patterns that match an entry, in no particular order.
+    fn matching(&self, rel_path: &[u8], abs_path: &[u8], is_dir: bool) -> impl Iterator<Item = usize> {
+        // Most entries have no candidate, so the path is split only when one comes.
+        let split = LazyCell::new(move || {
+            let path: Vec<&[u8]> = components(abs_path).collect();
+            let root_depth = path.len().saturating_sub(components(rel_path).count());
+            (path, root_depth)
+        });
+        self.index.candidates(abs_path).filter(move |position| {
+            let pattern = &self.patterns[*position];
+            let (path, root_depth) = &*split;
+            (is_dir || !pattern.dirs_only) && pattern.fits(path, *root_depth)
+        })
+    }
+}
+
+fn components(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    path.split(|b| *b == b'/').filter(|name| !name.is_empty())
 }
 
 /// Reads a patterns file: one pattern per line; blank lines and lines that begin with `#` are ignored, and patterns are
@@ -237,9 +250,14 @@ impl Pattern {
 
     /// Whether it matches the whole path, whose first `root_depth` components name the source.
     fn fits(&self, path: &[&[u8]], root_depth: usize) -> bool {
-        // The commonest patterns are one name: no need to look at more than the last component.
-        if let ([GlobComponent::Any, only], Some(name)) = (self.components.as_slice(), path.last()) {
-            return only.fits(name);
+        // The last component rules out most paths, and is all that the commonest patterns have.
+        if let (Some(last), Some(name)) = (self.components.last(), path.last()) {
+            if !last.fits(name) {
+                return false;
+            }
+            if let [GlobComponent::Any, _] = self.components.as_slice() {
+                return true;
+            }
         }
         if !fits_path(&self.components, path) {
             return false;
@@ -283,6 +301,10 @@ impl GlobComponent {
         match self {
             GlobComponent::Any => true,
             GlobComponent::Name(bytes) => bytes == name,
+            // An ASCII name needs no decoding.
+            GlobComponent::Glob(tokens) if name.is_ascii() => {
+                spread(tokens, name, |t| matches!(t, GlobToken::Star), |text| text.get(1..), GlobToken::eat_ascii)
+            }
             GlobComponent::Glob(tokens) => spread(
                 tokens,
                 name,
@@ -295,6 +317,14 @@ impl GlobComponent {
 }
 
 impl GlobToken {
+    fn eat_ascii<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
+        let (first, rest) = text.split_first()?;
+        match self {
+            GlobToken::Char(want) => (*want == char::from(*first)).then_some(rest),
+            _ => self.eat(text),
+        }
+    }
+
     /// The rest of the text after this token; `None` if the token does not match.
     fn eat<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
         match self {

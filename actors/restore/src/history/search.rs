@@ -68,7 +68,7 @@ impl SearchTerms {
 
     /// Paths that match a pattern. Case and accents do not matter.
     pub fn any_case(pattern: &str) -> Result<Self, PatternError> {
-        Excludes::new(&[plain(pattern.as_bytes())], false).map(Self::AnyCase)
+        Excludes::new(&[plain(pattern.as_bytes())]).map(Self::AnyCase)
     }
 
     /// The positions of the names that may match. A zero byte follows each name.

@@ -274,7 +274,7 @@ fn compare_first(world: &World, history: &History, checkpoint: CheckpointId) {
 
 fn compare(world: &World, paths: &[Vec<u8>]) {
     let history = world.history();
-    let patterns = PATTERNS.map(|p| Excludes::new(&[p.to_owned()], false).unwrap());
+    let patterns = PATTERNS.map(|p| Excludes::new(&[p.to_owned()]).unwrap());
     let searches = patterns.clone().map(|p| history.search(p, 1));
     for search in &searches {
         let mut in_a_row = Vec::new();
@@ -422,7 +422,7 @@ fn local_copies_with_wrong_first_paths_do_not_change_the_answer() {
 fn indexes_leave_with_their_layer_and_when_their_source_becomes_write_only() {
     let (mut world, checkpoint) = wide();
     let history = world.history();
-    assert_eq!(history.search(Excludes::new(&["8".into()], false).unwrap(), 4).within(checkpoint).count(), 20);
+    assert_eq!(history.search(Excludes::new(&["8".into()]).unwrap(), 4).within(checkpoint).count(), 20);
     world.files("zst").iter().skip(5).for_each(|file| fs::remove_file(file).unwrap());
     assert_eq!(world.list(checkpoint, b"/").len(), 201, "the index alone answers");
     world.state.sources.values_mut().for_each(|s| s.write_only = true);

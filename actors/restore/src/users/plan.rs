@@ -266,7 +266,7 @@ fn place_one(
     if let Some(why) = in_the_way(state, node, &place) {
         said.clashes.push(t!("{}: {why}", show_path(was)));
     }
-    if let Err(e) = Excludes::new(&offered.source.excludes, false) {
+    if let Err(e) = Excludes::new(&offered.source.excludes) {
         said.clashes.push(t!("{}: one of its exclude patterns is invalid: {e}", show_path(was)));
     }
     let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =

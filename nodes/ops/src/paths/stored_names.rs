@@ -240,7 +240,7 @@ pub fn patterns(zone: &Zone, given: &[String]) -> Vec<String> {
         let mut meant = PatternResolver::of(&s.path, &s.nodes, zone.node());
         for led in absolute.iter().filter_map(|p| meant.led(p).ok()) {
             // The pattern now has folder names in it, which may make it invalid.
-            if !all.contains(&led) && Excludes::new(std::slice::from_ref(&led), false).is_ok() {
+            if !all.contains(&led) && Excludes::new(std::slice::from_ref(&led)).is_ok() {
                 all.push(led);
             }
         }

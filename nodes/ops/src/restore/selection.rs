@@ -16,7 +16,7 @@ use crate::errors::{Failure, table};
 use crate::paths::stored_names::{first_missing, meant, name, patterns, refuse_database};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
-    Excludes::new(patterns, false).map_err(|e| {
+    Excludes::new(patterns).map_err(|e| {
         Failure::new(table::BAD_PATTERN, "invalid pattern").why(Text::of(&e)).help(crate::paths::patterns::HELP)
     })
 }

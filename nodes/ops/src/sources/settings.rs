@@ -97,7 +97,7 @@ impl PatternChange {
     /// Refuses invalid patterns before their source is known.
     pub fn check(&self) -> Result<(), Failure> {
         let all: Vec<String> = self.replace.iter().flatten().chain(&self.add).cloned().collect();
-        Excludes::new(&all, false).map(drop).map_err(invalid)
+        Excludes::new(&all).map(drop).map_err(invalid)
     }
 
     fn apply(&self, cx: &OpContext, source: &mut Source) -> Result<PatternNotes, Failure> {

@@ -303,7 +303,7 @@ pub fn find(g: &GlobalArgs, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     if !wanted.is_empty() {
         zone = with_journals(g, zone)?;
     }
-    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false).map_err(|e| {
+    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern))).map_err(|e| {
         Failure::new(table::BAD_PATTERN, "the pattern is invalid").why(Text::of(&e)).help(patterns::HELP)
     })?;
     let chosen: Vec<(CheckpointId, u64)> = match &a.checkpoint {
@@ -360,7 +360,7 @@ fn hint(history: &History, chosen: &[(CheckpointId, u64)], a: &FindArgs) -> Resu
         return Ok(None);
     }
     let wider = format!("*{}*", a.pattern);
-    let Ok(rules) = Excludes::new(std::slice::from_ref(&wider), false) else { return Ok(None) };
+    let Ok(rules) = Excludes::new(std::slice::from_ref(&wider)) else { return Ok(None) };
     let Some((newest, _)) = chosen.last() else { return Ok(None) };
     let mut backups = history.back_from(*newest);
     backups.truncate(chosen.len());

@@ -74,7 +74,7 @@ impl World {
             let mut args = vec!["source", "add", path.to_str().unwrap(), "--priority", &priority];
             chosen.iter().for_each(|p| args.extend(["--exclude", p]));
             b.expect(0, &args);
-            rules.push(Excludes::new(&chosen, false).unwrap());
+            rules.push(Excludes::new(&chosen).unwrap());
         }
         Self { b, dice, rules, known: Files::new(), read: BTreeSet::new(), made: 0 }
     }

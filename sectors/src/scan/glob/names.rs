@@ -1,6 +1,6 @@
 //! Searches many file names at once for those that the last component of a pattern matches.
 
-use super::{Excludes, GlobComponent, GlobToken, spread};
+use super::{Excludes, GlobComponent, GlobToken};
 
 impl Excludes {
     /// The positions of the names with which a matching path can end. A zero byte follows each of the `names`.
@@ -13,7 +13,7 @@ impl Excludes {
         }
         let Some(names) = names.strip_suffix(&[0]) else { return Vec::new() };
         let all = names.split(|b| *b == 0).enumerate();
-        all.filter(|(_, name)| last.iter().any(|c| c.fits_quickly(name))).map(|(i, _)| i).collect()
+        all.filter(|(_, name)| last.iter().any(|c| c.fits(name))).map(|(i, _)| i).collect()
     }
 }
 
@@ -29,23 +29,5 @@ impl GlobComponent {
                 runs.all(|run| text.contains(&run.iter().filter_map(plain).collect::<String>()))
             }
         }
-    }
-
-    /// Like `fits`, but an ASCII name is not decoded.
-    fn fits_quickly(&self, name: &[u8]) -> bool {
-        match self {
-            Self::Glob(tokens) if name.is_ascii() => {
-                spread(tokens, name, |t| matches!(t, GlobToken::Star), |text| text.get(1..), eat_ascii)
-            }
-            _ => self.fits(name),
-        }
-    }
-}
-
-fn eat_ascii<'a>(token: &GlobToken, text: &'a [u8]) -> Option<&'a [u8]> {
-    let (first, rest) = text.split_first()?;
-    match token {
-        GlobToken::Char(want) => (*want == char::from(*first)).then_some(rest),
-        _ => token.eat(text),
     }
 }

@@ -1,9 +1,13 @@
 //! Exclude rules: what fits, what is refused, and what hostile input costs.
 
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+
 use super::*;
 
 fn one(pattern: &str) -> Excludes {
-    Excludes::new(&[pattern.to_owned()], false).unwrap()
+    Excludes::new(&[pattern.to_owned()]).unwrap()
 }
 
 /// Whether a pattern fits a file of the source `/home/ann`.
@@ -12,7 +16,7 @@ fn fits(pattern: &str, rel: &[u8]) -> bool {
 }
 
 fn problem(pattern: &str) -> PatternProblem {
-    Excludes::new(&[pattern.to_owned()], false).unwrap_err().problem
+    Excludes::new(&[pattern.to_owned()]).unwrap_err().problem
 }
 
 #[test]
@@ -126,16 +130,15 @@ fn bad_patterns_are_refused_with_their_reason() {
     one(&"x".repeat(PATTERN_LEN_MAX));
     assert!(fits("~x", b"~x") && fits("\\!a", b"!a") && fits("a~", b"a~"));
     let many = vec!["x".to_owned(); PATTERNS_MAX + 1];
-    assert_eq!(Excludes::new(&many, false).unwrap_err().problem, TooMany);
+    assert_eq!(Excludes::new(&many).unwrap_err().problem, TooMany);
 }
 
 #[test]
 fn a_set_matches_if_any_of_its_patterns_does() {
-    let e = Excludes::new(&["*.o".to_owned(), "b/".to_owned()], true).unwrap();
+    let e = Excludes::new(&["*.o".to_owned(), "b/".to_owned()]).unwrap();
     assert!(e.matches(b"x.o", b"/s/x.o", false) && e.matches(b"b", b"/s/b", true));
     assert!(!e.matches(b"b", b"/s/b", false) && !e.matches(b"x.c", b"/s/x.c", false));
-    assert!(e.caches() && !e.is_empty());
-    assert!(!Excludes::new(&[], true).unwrap().is_empty() && Excludes::new(&[], false).unwrap().is_empty());
+    assert!(!e.is_empty() && Excludes::new(&[]).unwrap().is_empty());
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn a_patterns_file_is_read_and_its_errors_name_the_line() {
 
 #[test]
 fn messages_hold_no_terminal_escapes_and_little_text() {
-    let e = Excludes::new(&[format!("!\x1b[2J{}", "é".repeat(2000))], false).unwrap_err();
+    let e = Excludes::new(&[format!("!\x1b[2J{}", "é".repeat(2000))]).unwrap_err();
     assert!(!e.to_string().contains('\x1b') && e.pattern.chars().count() == 200);
 }
 
@@ -222,11 +225,7 @@ fn every_short_pattern_agrees_with_the_plain_definition() {
 fn an_accent_fits_in_either_unicode_form() {
     let (composed, decomposed) = ("Caf\u{e9}", "Cafe\u{301}");
     let fits = |pattern: &str, name: &str| {
-        Excludes::new(&[pattern.to_owned()], false).unwrap().matches(
-            name.as_bytes(),
-            format!("/s/{name}").as_bytes(),
-            true,
-        )
+        Excludes::new(&[pattern.to_owned()]).unwrap().matches(name.as_bytes(), format!("/s/{name}").as_bytes(), true)
     };
     for pattern in [composed, decomposed] {
         assert!(fits(pattern, composed) && fits(pattern, decomposed) && !fits(pattern, "Cafe"), "{pattern}");
@@ -245,8 +244,50 @@ fn the_content_of_a_folder_above_the_source_is_not_excluded() {
         ("/nas/**/*.jpg", "2024/a.jpg", true),
         ("/**", "2024", true),
     ] {
-        let rules = Excludes::new(&[pattern.to_owned()], false).unwrap();
+        let rules = Excludes::new(&[pattern.to_owned()]).unwrap();
         let path = format!("/nas/Backup/phones/{inside}");
         assert_eq!(rules.matches(inside.as_bytes(), path.as_bytes(), false), is_excluded, "{pattern} {inside}");
     }
+}
+
+fn any_pattern() -> impl Strategy<Value = String> {
+    let component = r"\*\*|\*|(a|b|ab|\.|é|\*|\?|\[a-b\]|\[!a\]|\\\*){1,3}";
+    let pattern = ("/?", prop::collection::vec(component, 1..4), "/?");
+    let pattern = pattern.prop_map(|(start, names, end)| format!("{start}{}{end}", names.join("/")));
+    pattern.prop_filter("invalid", |pattern| Pattern::new(pattern).is_ok())
+}
+
+fn any_path() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    let piece = prop::sample::select(vec![&b"a"[..], b"b", b".", b"*", "é".as_bytes(), b"\xc3", b"\xff"]);
+    prop::collection::vec(prop::collection::vec(piece, 1..4).prop_map(|pieces| pieces.concat()), 2..6)
+}
+
+proptest! {
+    #[test]
+    fn the_index_finds_the_patterns_that_trying_each_in_turn_finds(
+        patterns in prop::collection::vec(any_pattern(), 1..40),
+        paths in prop::collection::vec(any_path(), 40),
+        root_depth in 0..2usize,
+        is_dir: bool,
+    ) {
+        let set = Excludes::new(&patterns).unwrap();
+        for path in &paths {
+            let names = Vec::from_iter(path.iter().map(Vec::as_slice));
+            let fits = |i: &usize| (is_dir || !set.patterns[*i].dirs_only) && set.patterns[*i].fits(&names, root_depth);
+            let wanted = BTreeSet::from_iter((0..set.patterns.len()).filter(fits));
+            let inside = names[root_depth..].join(&b'/');
+            let absolute = [b"/", &names.join(&b'/')[..]].concat();
+            prop_assert_eq!(set.matches(&inside, &absolute, is_dir), !wanted.is_empty());
+            prop_assert_eq!(BTreeSet::from_iter(set.matching(&inside, &absolute, is_dir)), wanted);
+        }
+    }
+}
+
+#[test]
+fn few_patterns_of_a_long_list_are_tried() {
+    let forms = |n| [format!("*.ext{n}"), format!("name{n}"), format!("app{n}/Cache"), format!("cache{n}/*")];
+    let set = Excludes::new(&Vec::from_iter((0..100).flat_map(forms))).unwrap();
+    let paths = (0..1000).map(|n| format!("/home/ann/projects/{n}/report-{n}.txt"));
+    let tried: usize = paths.map(|path| set.index.candidates(path.as_bytes()).count()).sum();
+    assert!(tried < 1000, "{tried}");
 }

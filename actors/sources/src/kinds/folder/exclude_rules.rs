@@ -83,7 +83,7 @@ pub(super) fn refuse_own(home: &Path, source: &Source, live: &Path) -> Result<()
 /// The error that names the pattern which excludes `path`, and with it all files of a source.
 pub(super) fn all_left_out(source: &Source, path: &[u8]) -> ZoneError {
     let is_cause = |pattern: &&String| {
-        let one = Excludes::new(std::slice::from_ref(*pattern), false);
+        let one = Excludes::new(std::slice::from_ref(*pattern));
         one.is_ok_and(|one| [true, false].iter().any(|is_dir| fits(&one, &source.path, path, *is_dir)))
     };
     let pattern = source.excludes.iter().find(is_cause).cloned().unwrap_or_default();

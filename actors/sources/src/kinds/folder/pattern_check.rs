@@ -13,7 +13,7 @@ use zoneward_zone::mounts::probe::silent_in;
 const LOOKED_MAX: usize = 200_000;
 
 fn rule(pattern: &str) -> Option<Excludes> {
-    Excludes::new(&[pattern.to_owned()], false).ok()
+    Excludes::new(&[pattern.to_owned()]).ok()
 }
 
 /// The patterns that match nothing in the source that has this path and is at `live`. After a partial scan, only those

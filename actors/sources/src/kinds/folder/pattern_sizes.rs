@@ -39,7 +39,7 @@ impl std::fmt::Debug for ExcludeMeter {
 impl ExcludeMeter {
     pub fn new(patterns: &[String], root: &Path, top: &[u8]) -> Self {
         let pattern = |p: &String| {
-            let rule = Excludes::new(std::slice::from_ref(p), false).ok()?;
+            let rule = Excludes::new(std::slice::from_ref(p)).ok()?;
             Some(Pattern { rule, sum: LeftOut { pattern: p.clone(), ..LeftOut::default() } })
         };
         let patterns = patterns.iter().filter_map(pattern).collect();

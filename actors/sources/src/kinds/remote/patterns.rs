@@ -74,7 +74,7 @@ pub fn too_wide_excludes(source: &Source) -> Vec<String> {
 /// Whether nothing of value is missed if this file is locked.
 pub(super) fn is_session_file(path: &[u8]) -> bool {
     static PATTERNS: LazyLock<Excludes> =
-        LazyLock::new(|| Excludes::new(&SESSION_FILES.map(String::from), false).unwrap_or_default());
+        LazyLock::new(|| Excludes::new(&SESSION_FILES.map(String::from)).unwrap_or_default());
     PATTERNS.matches(path, path, false)
 }
 
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn the_first_patterns_leave_out_caches_and_nothing_that_only_sounds_so() {
         let patterns = Vec::from_iter(usual_excludes(Protocol::Smb).into_iter().map(String::from));
-        let patterns = Excludes::new(&patterns, false).unwrap();
+        let patterns = Excludes::new(&patterns).unwrap();
         for (folder, is_left_out) in [
             ("AppData/Local/Google/Chrome/User Data/Default/Cache", true),
             ("AppData/Local/Mozilla/Firefox/Profiles/a.default/cache2", true),

@@ -56,10 +56,10 @@ impl PatternResolver {
 
     /// Checks patterns, and resolves them against the source.
     pub fn take(&mut self, given: &[String]) -> Result<Vec<String>, PatternRefusal> {
-        Excludes::new(given, false)?;
+        Excludes::new(given)?;
         let led = given.iter().map(|p| self.led(p)).collect::<Result<Vec<_>, _>>()?;
         // Folder names were inserted, which may contain anything.
-        Excludes::new(&led, false)?;
+        Excludes::new(&led)?;
         self.taken.extend(given.iter().cloned().zip(led.iter().cloned()));
         Ok(led)
     }
@@ -169,7 +169,7 @@ fn moved(pattern: &str, from: &Path, to: &Path) -> Option<String> {
     let depth = from.components().count().checked_sub(1)?;
     let parts: Vec<&str> = pattern.strip_prefix('/')?.splitn(depth + 1, '/').collect();
     let (rest, above) = parts.split_last().filter(|(rest, above)| above.len() == depth && !rest.is_empty())?;
-    let rule = Excludes::new(&[format!("/{}", above.join("/"))], false).ok()?;
+    let rule = Excludes::new(&[format!("/{}", above.join("/"))]).ok()?;
     let name = from.file_name()?.as_bytes();
     let fits = !above.contains(&"**") && rule.matches(name, from.as_os_str().as_bytes(), true);
     if !fits {
