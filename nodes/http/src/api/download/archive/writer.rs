@@ -1,13 +1,18 @@
-//! Writes an uncompressed ZIP file (PKWARE's APPNOTE, with ZIP64) to a stream that cannot seek.
+//! Writes a ZIP file (PKWARE's APPNOTE, with ZIP64) to a stream that cannot seek.
 //!
 //! Libraries keep every name in memory until the end, and cannot retract a file whose content turns out to be
 //! unreadable. Here the central directory is a [`ArchiveSpool`], and a file is buffered until it is complete. One that
 //! is too large for that is streamed. If it fails, the directory leaves it out.
 //!
+//! A file is deflated if a sample of it shrinks. Photos and videos are stored as they are, at the speed of the disk.
+//!
 //! Only [`ZipWriter::finish`] writes the directory, so a truncated download never opens like a complete one.
 
 use std::io::{self, Write};
+use std::mem::take;
 
+use flate2::Compression;
+use flate2::write::DeflateEncoder;
 use jiff::Timestamp;
 use jiff::civil::{DateTime, date};
 use jiff::tz::TimeZone;
@@ -19,12 +24,18 @@ use super::spool::ArchiveSpool;
 pub const NAME_LEN_MAX: usize = u16::MAX as usize;
 /// Bytes of a file that are buffered. That is enough for most photos.
 const HELD_MAX: usize = 8 << 20;
+/// Bytes that are deflated to see whether a file shrinks.
+const SAMPLE_LEN: usize = 16 << 10;
+/// The fastest level that does not inflate the parts of a file that are already compressed.
+const DEFLATE_LEVEL: u32 = 2;
 /// In a field of 32 bits, this says that ZIP64 has the value.
 const WIDE: u64 = 0xffff_ffff;
 
 const UTF8_NAME: u16 = 0x800;
 /// The checksum and the length follow the content.
 const HAS_DESCRIPTOR: u16 = 8;
+const STORED: u16 = 0;
+const DEFLATED: u16 = 8;
 /// Unix, and version 4.5 of the format.
 const MADE_BY: u16 = 0x032d;
 /// Seconds from 1601, where the times of NTFS begin, to 1970.
@@ -101,12 +112,15 @@ pub struct ZipWriter<W> {
     count: u64,
     zone: TimeZone,
     held: Vec<u8>,
+    /// It serves all files, because its tables take longer to allocate than a small file to compress.
+    encoder: DeflateEncoder<Vec<u8>>,
 }
 
 impl<W: Write> ZipWriter<W> {
     /// `zone` is that of the local times.
     pub fn new(out: W, directory: ArchiveSpool, zone: TimeZone) -> Self {
-        Self { out, len: 0, directory, count: 0, zone, held: Vec::new() }
+        let encoder = DeflateEncoder::new(Vec::new(), Compression::new(DEFLATE_LEVEL));
+        Self { out, len: 0, directory, count: 0, zone, held: Vec::new(), encoder }
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -114,10 +128,35 @@ impl<W: Write> ZipWriter<W> {
         self.out.write_all(bytes)
     }
 
+    /// Deflates the buffered content, if the middle of it shrinks by a sixteenth. The start of a file says less: that of
+    /// a photo is its metadata. `is_complete`: no more content follows.
+    fn deflate_held(&mut self, is_complete: bool) -> io::Result<bool> {
+        let start = self.held.len().saturating_sub(SAMPLE_LEN) / 2;
+        let sample = &self.held[start..self.held.len().min(start + SAMPLE_LEN)];
+        if sample.is_empty() {
+            return Ok(false);
+        }
+        self.encoder.write_all(sample)?;
+        let mut deflated = self.encoder.reset(Vec::new())?;
+        if deflated.len() >= sample.len() - sample.len() / 16 {
+            return Ok(false);
+        }
+        if sample.len() < self.held.len() {
+            self.encoder.write_all(&self.held)?;
+            deflated = if is_complete { self.encoder.reset(Vec::new())? } else { take(self.encoder.get_mut()) };
+        }
+        if is_complete && deflated.len() >= self.held.len() {
+            return Ok(false);
+        }
+        self.held = deflated;
+        Ok(true)
+    }
+
     /// The name must not be longer than [`NAME_LEN_MAX`].
     pub fn file<'a>(&'a mut self, header: ZipHeader<'a>) -> ZipFile<'a, W> {
         self.held.clear();
-        ZipFile { offset: self.len, zip: self, header, crc: crc32fast::Hasher::new(), len: 0, flags: UTF8_NAME }
+        let crc = crc32fast::Hasher::new();
+        ZipFile { offset: self.len, zip: self, header, crc, sizes: Sizes::default(), flags: UTF8_NAME, method: STORED }
     }
 
     pub fn finish(mut self) -> io::Result<()> {
@@ -143,8 +182,16 @@ pub struct ZipFile<'a, W> {
     header: ZipHeader<'a>,
     offset: u64,
     crc: crc32fast::Hasher,
-    len: u64,
+    sizes: Sizes,
     flags: u16,
+    method: u16,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Sizes {
+    content: u64,
+    /// Bytes that the content takes in the archive.
+    compressed: u64,
 }
 
 impl<W: Write> ZipFile<'_, W> {
@@ -153,49 +200,79 @@ impl<W: Write> ZipFile<'_, W> {
     }
 
     fn is_wide(&self) -> bool {
-        self.header.len_max >= WIDE
+        // A streamed file grows a little if only its sample shrinks.
+        let growth = if self.method == DEFLATED { self.header.len_max / 8 } else { 0 };
+        self.header.len_max.saturating_add(growth) >= WIDE
     }
 
     /// The fields that the local header and the directory share.
-    fn common(&self, record: Record, crc: u32, len: u64, extra: &Record) -> Record {
+    fn common(&self, record: Record, crc: u32, sizes: Sizes, extra: &Record) -> Record {
         let version = if self.is_wide() || self.offset >= WIDE { 45 } else { 20 };
-        let record = record.u16(version).u16(self.flags).u16(0).u32(dos_time(self.header.mtime, &self.zip.zone));
-        let len = if self.is_wide() { WIDE } else { len };
-        record.u32(crc).narrow(len).narrow(len).u16(self.header.name.len() as u16).u16(extra.0.len() as u16)
+        let record = record.u16(version).u16(self.flags).u16(self.method);
+        let record = record.u32(dos_time(self.header.mtime, &self.zip.zone)).u32(crc);
+        let sizes = if self.is_wide() { Sizes { content: WIDE, compressed: WIDE } } else { sizes };
+        let record = record.narrow(sizes.compressed).narrow(sizes.content);
+        record.u16(self.header.name.len() as u16).u16(extra.0.len() as u16)
     }
 
-    /// Sends the local header, and the buffered content.
-    fn send_held(&mut self, crc: u32, len: u64) -> io::Result<()> {
+    /// Chooses the method, and sends the local header and the buffered content.
+    fn send_held(&mut self, crc: u32) -> io::Result<()> {
+        if self.zip.deflate_held(!self.is_streamed())? {
+            self.method = DEFLATED;
+        }
+        self.sizes.compressed = self.zip.held.len() as u64;
+        let sizes = if self.is_streamed() { Sizes::default() } else { self.sizes };
         let mut extra = Record::default();
         if self.is_wide() {
-            extra = extra.extra(1, Record::default().u64(len).u64(len));
+            extra = extra.extra(1, Record::default().u64(sizes.content).u64(sizes.compressed));
         }
         let extra = extra.bytes(&utc_times(self.header.mtime).0);
-        let record = self.common(Record::default().bytes(b"PK\x03\x04"), crc, len, &extra);
+        let record = self.common(Record::default().bytes(b"PK\x03\x04"), crc, sizes, &extra);
         self.zip.send(&record.bytes(self.header.name.as_bytes()).bytes(&extra.0).0)?;
         self.zip.len += self.zip.held.len() as u64;
         self.zip.out.write_all(&self.zip.held)
     }
 
+    fn send_content(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.sizes.compressed += bytes.len() as u64;
+        self.zip.send(bytes)
+    }
+
+    /// Ends a streamed file.
     fn send_descriptor(&mut self, crc: u32) -> io::Result<()> {
+        if self.method == DEFLATED {
+            let rest = self.zip.encoder.reset(Vec::new())?;
+            self.send_content(&rest)?;
+        }
         let record = Record::default().bytes(b"PK\x07\x08").u32(crc);
-        let len = self.len;
-        let record = if self.is_wide() { record.u64(len).u64(len) } else { record.narrow(len).narrow(len) };
+        let Sizes { content, compressed } = self.sizes;
+        let record = if self.is_wide() {
+            record.u64(compressed).u64(content)
+        } else {
+            record.narrow(compressed).narrow(content)
+        };
         self.zip.send(&record.0)
     }
 
-    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         self.crc.update(bytes);
-        self.len += bytes.len() as u64;
-        if self.len <= HELD_MAX as u64 {
-            self.zip.held.extend_from_slice(bytes);
-            return Ok(());
-        }
+        self.sizes.content += bytes.len() as u64;
         if !self.is_streamed() {
+            let (start, rest) = bytes.split_at(bytes.len().min(HELD_MAX - self.zip.held.len()));
+            self.zip.held.extend_from_slice(start);
+            if rest.is_empty() {
+                return Ok(());
+            }
             self.flags |= HAS_DESCRIPTOR;
-            self.send_held(0, 0)?;
+            self.send_held(0)?;
+            bytes = rest;
         }
-        self.zip.send(bytes)
+        if self.method == STORED {
+            return self.send_content(bytes);
+        }
+        self.zip.encoder.write_all(bytes)?;
+        let deflated = take(self.zip.encoder.get_mut());
+        self.send_content(&deflated)
     }
 
     pub fn finish(mut self) -> io::Result<()> {
@@ -203,11 +280,11 @@ impl<W: Write> ZipFile<'_, W> {
         if self.is_streamed() {
             self.send_descriptor(crc)?;
         } else {
-            self.send_held(crc, self.len)?;
+            self.send_held(crc)?;
         }
         let mut wide = Record::default();
         if self.is_wide() {
-            wide = wide.u64(self.len).u64(self.len);
+            wide = wide.u64(self.sizes.content).u64(self.sizes.compressed);
         }
         if self.offset >= WIDE {
             wide = wide.u64(self.offset);
@@ -217,7 +294,7 @@ impl<W: Write> ZipFile<'_, W> {
         // The type and the mode for Unix, and the attributes of DOS.
         let kind = if self.header.name.ends_with('/') { 0x4000_0010 } else { 0x8000_0000 };
         let attributes = kind | ((self.header.mode & 0o777) << 16);
-        let record = self.common(Record::default().bytes(b"PK\x01\x02").u16(MADE_BY), crc, self.len, &extra);
+        let record = self.common(Record::default().bytes(b"PK\x01\x02").u16(MADE_BY), crc, self.sizes, &extra);
         let record = record.u16(0).u16(0).u16(0).u32(attributes).narrow(self.offset);
         self.zip.count += 1;
         self.zip.directory.push(&record.bytes(self.header.name.as_bytes()).bytes(&extra.0).0)
@@ -288,6 +365,36 @@ mod tests {
         });
         assert_eq!(zip.len(), 3);
         assert!(content(&mut zip, 0) == [7] && content(&mut zip, 1) == large && content(&mut zip, 2) == large);
+    }
+
+    #[test]
+    fn only_files_that_shrink_are_deflated() {
+        let text = |len: usize| Vec::from_iter((0..).flat_map(|n| format!("line {n}\n").into_bytes()).take(len));
+        let noise = |len: usize| zoneward_support::noise(1, len);
+        let files = [
+            (Vec::new(), false),
+            (text(1000), true),
+            (noise(1000), false),
+            (text(100_000), true),
+            ([text(20_000), noise(100_000)].concat(), false),
+            ([text(HELD_MAX), noise(100_000)].concat(), true),
+            (noise(HELD_MAX + 1), false),
+            (text(SAMPLE_LEN + 1), true),
+        ];
+        let mut zip = written(|zip| {
+            for (n, (bytes, _)) in files.iter().enumerate() {
+                let name = n.to_string();
+                let mut file = zip.file(header(&name, bytes.len() as u64));
+                bytes.chunks(3 << 20).for_each(|piece| file.write(piece).unwrap());
+                file.finish().unwrap();
+            }
+        });
+        for (n, (bytes, shrinks)) in files.iter().enumerate() {
+            assert!(content(&mut zip, n) == *bytes, "{n}");
+            let file = zip.by_index(n).unwrap();
+            assert_eq!(file.compression() == zip::CompressionMethod::Deflated, *shrinks, "{n}");
+            assert_eq!(file.compressed_size() < bytes.len() as u64 / 2, *shrinks, "{n}");
+        }
     }
 
     #[test]
