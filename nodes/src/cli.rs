@@ -20,6 +20,7 @@ mod tests;
 mod undo;
 mod user;
 mod values;
+mod zone;
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -46,6 +47,7 @@ pub use store::*;
 pub use target::*;
 pub use undo::*;
 pub use user::*;
+pub use zone::ZoneCommand;
 
 /// The heading of the options that few people need.
 const EXPERTS: &str = "Options for experts";
@@ -473,37 +475,6 @@ pub enum DfsCommand {
         /// Remove the path on the given node only
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ZoneCommand {
-    /// Continue the zone with this node alone. Use this when more than half of the voting nodes are permanently lost
-    /// (asks for the passphrase)
-    RecoverQuorum {
-        /// Name of the zone, to confirm that all other nodes are off and will stay off. Without it, nothing is changed
-        #[arg(long, value_name = "ZONE")]
-        confirm: Option<String>,
-        /// Continue with this node's state, even if it is outdated or the node was removed. Newer checkpoints are lost
-        #[arg(long)]
-        allow_older_home: bool,
-        /// Use the lost nodes' state from the targets, even if the checkpoints that this node has created since then
-        /// are lost
-        #[arg(long, conflicts_with = "allow_older_home")]
-        drop_own_backups: bool,
-    },
-    /// Merge two histories that have diverged, keeping the checkpoints of both. Use this after a node was reverted to
-    /// an earlier state (asks for the passphrase)
-    Reunite {
-        /// Perform the merge. Without this, nothing is changed
-        #[arg(long)]
-        apply: bool,
-    },
-    /// Upgrade a zone that is below feature level 5. Run it once, on any node, after updating all nodes
-    Upgrade {
-        /// Proceed without nodes that are offline or not updated. They cannot back up until they run this release
-        #[arg(long)]
-        without_absent: bool,
     },
 }
 

@@ -25,6 +25,7 @@
 //! | [`restore`], [`workloads`] | restores of files; restores, starts and drills of databases and machines |
 //! | [`health::alarms`] | the warning of suspect files, and the undo of their corruption |
 //! | [`health::check`] | recording what a check has found |
+//! | [`zone::compression`] | the compression level of new data |
 //! | [`zone::pause`], [`backups`] | pausing all transfers; beginning, following and stopping the backups that daemons make |
 //! | [`mirrors`] | mirrors, their updates, switches and takeovers, and the daemon's part in them |
 //! | [`access::kit`] | the recovery kit |

@@ -1,5 +1,6 @@
 //! Operations on the zone as a whole.
 
+pub mod compression;
 pub mod feature_level;
 pub mod init;
 pub mod pause;

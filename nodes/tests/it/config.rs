@@ -489,3 +489,25 @@ fn file_calls_grow_linearly_with_the_number_of_sources() {
     });
     assert!(many < 5 * few, "{few} calls for 10 sources, {many} for 40");
 }
+
+#[test]
+fn the_compression_level_can_be_changed_after_init() {
+    let b = Bench::with_zone();
+    let words =
+        Vec::from_iter(crate::support::noise(1, 150_000).iter().map(|n| format!("word{} ", u32::from(*n) * 7919)));
+    let total = || b.data_sectors().iter().map(|sector| sector["raw_bytes"].as_u64().unwrap()).sum::<u64>();
+    let stored_len = |name: &str| {
+        let before = total();
+        b.write(&format!("{name}/text"), words.concat().replace("word", name));
+        b.expect(0, &["backup", name]);
+        total() - before
+    };
+    b.says(2, &["zone", "set", "--compression", "20"], "19");
+    b.expect(0, &["zone", "set", "--compression", "1"]);
+    assert!(export(&b).contains("compression = 1\n"));
+    let fast = stored_len("fast");
+    expect(&b, 0, "[zone]\ncompression = 19\n", &["apply"]);
+    assert!(export(&b).contains("compression = 19\n"));
+    let best = stored_len("best");
+    assert!(best < fast / 10 * 9, "{best} {fast}");
+}

@@ -104,7 +104,7 @@ pub(crate) fn changes_the_zone(command: &CliCommand) -> bool {
         CliCommand::Erase(a) => a.apply || a.undo,
         CliCommand::Rollback(a) => a.apply && a.checkpoint.is_some(),
         CliCommand::Undo(a) => a.that_was_me,
-        CliCommand::Undelete(_) | CliCommand::Tag(_) => true,
+        CliCommand::Undelete(_) | CliCommand::Tag(_) | CliCommand::Zone(crate::cli::ZoneCommand::Set { .. }) => true,
         CliCommand::Retention(c) => !matches!(c, RetentionCommand::Show),
         CliCommand::Schedule(c) => !matches!(c, ScheduleCommand::Ls),
         CliCommand::Config(c) => matches!(c, ConfigCommand::Apply { .. }),

@@ -19,11 +19,17 @@ use crate::cli::{GlobalArgs, ZoneCommand};
 use crate::commands::access::keys::{NO_PASSPHRASE, unlock};
 use crate::commands::daemon;
 use crate::commands::question::{agrees, is_person};
-use crate::commands::{home, open};
+use crate::commands::{home, open, operate};
 use crate::output::Out;
 
 pub fn zone(g: &GlobalArgs, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
     match command {
+        ZoneCommand::Set { compression } => {
+            operate(g, &mut open(g)?, |cx| zoneward_ops::zone::compression::set(cx, compression))?;
+            out.json(&serde_json::json!({"schema": "zoneward.zone-set/1", "compression": compression}));
+            out.say(t!("Compression level for new data: {compression}"));
+            Ok(0)
+        }
         ZoneCommand::Reunite { apply } => crate::commands::cluster::reunite::reunite(g, out, apply),
         ZoneCommand::Upgrade { without_absent } => crate::commands::cluster::upgrade::upgrade(g, out, without_absent),
         ZoneCommand::RecoverQuorum { confirm, allow_older_home, drop_own_backups } => {

@@ -4,7 +4,7 @@ use clap::Args;
 use zoneward_base::message::Text;
 use zoneward_model::records::MemberState;
 use zoneward_ops::errors::{Failure, table, typed};
-use zoneward_ops::zone::init;
+use zoneward_ops::zone::{compression, init};
 
 use super::{ConfigTable, device};
 use crate::cli::InitArgs;
@@ -21,7 +21,7 @@ pub static TABLE: ConfigTable = ConfigTable {
     all: |session| Ok(vec![record(session)]),
     find: |session, _| Ok(Some(record(session))),
     waits,
-    put: |session, _| Ok(record(session)),
+    put,
     remove: None,
 };
 
@@ -50,7 +50,15 @@ fn record(session: &ConfigSession) -> ConfigRecord {
         .plain("name", zone.name.as_str())
         .plain("node", first)
         .plain("sector-min", (sector_min != init::SECTOR_MIN).then_some(sector_min))
-        .plain("compression", (zone.zstd_level != init::COMPRESSION).then_some(zone.zstd_level))
+        .optional("compression", zone.zstd_level, init::COMPRESSION)
+}
+
+fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord, Failure> {
+    if entry.has("compression") {
+        let ZoneEntry { init, .. } = session.parse(entry)?;
+        session.operate(|cx| compression::set(cx, init.compression))?;
+    }
+    Ok(record(session))
 }
 
 fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
@@ -67,8 +75,7 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, F
         let failure = mistake(t!("this file is for another zone: this one is called {:?}", zone.name));
         return Err(at_key("name", failure));
     }
-    let comparisons =
-        [("sector-min", init.sector_min == zone.sector_min_log2), ("compression", init.compression == zone.zstd_level)];
-    let other = comparisons.into_iter().find(|(key, is_same)| entry.has(key) && !is_same);
-    Ok(other.map(|(key, _)| t!("the zone has a different {key}, which can be set only when a zone is created")))
+    let key = "sector-min";
+    let differs = entry.has(key) && init.sector_min != zone.sector_min_log2;
+    Ok(differs.then(|| t!("the zone has a different {key}, which can be set only when a zone is created")))
 }
