@@ -1841,14 +1841,16 @@ def one_name(text):
 
 
 def pattern(text):
-    """A regular expression for the paths that a pattern leaves out, and whether it means folders only."""
-    check(isinstance(text, str) and 0 < len(text) <= 4096, "a pattern is odd")
+    """A regular expression for the paths that a pattern leaves out, whether it means folders only, and whether it
+    is negated."""
+    check(isinstance(text, str) and 0 < len(text) <= 4097, "a pattern is odd")
+    negated, text = text.startswith("!"), text[1:] if text.startswith("!") else text
     folders, text = text.endswith("/"), text[:-1] if text.endswith("/") else text
     out, text = ("", text[1:]) if text.startswith("/") else ("(?:/[^/]+)*", text)
     names = text.split("/")
     for i, name in enumerate(names):
         out += "/" + one_name(name) if name != "**" else "(?:/[^/]+)" + ("+" if i == len(names) - 1 else "*")
-    return re.compile(out, re.S), folders
+    return re.compile(out, re.S), folders, negated
 
 
 def source_path(source):
@@ -1897,7 +1899,8 @@ class Voice:
         self.restricted = {text[:-len(RESTRICTED)] for text in notes}
         cut = cut or "" in self.restricted or any("\u2026" in text for text in notes)
         self.blind = cut or "rest" in stats or stats.get("unread", 0) > len(task.get("warnings") or []) or (
-            stats.get("excluded", 0) > len(notes) and not (excludes or self.caches or self.one) and path != b"/")
+            stats.get("excluded", 0) > len(notes) and (
+                bool(source.get("filters")) or (not (excludes or self.caches or self.one) and path != b"/")))
         try:
             self.patterns = [pattern(text) for text in excludes]
         except (Bad, re.error):
@@ -1921,7 +1924,16 @@ class Voice:
         full = as_text(b"/".join((self.root.rstrip(b"/"), path)))
         if shown(path) in self.restricted or (folder and path.rsplit(b"/", 1)[-1].startswith(OWN)):
             return True
-        return any(fits.fullmatch("/" + full.lstrip("/")) and (folder or not only) for fits, only in self.patterns)
+        database = re.fullmatch(rb"(.*[^/])-(?:wal|shm|journal)", path, re.S)
+        if database and not folder and self.leaves_out(database.group(1), False):
+            return True
+        full = "/" + full.lstrip("/")
+        for fits, only, negated in reversed(self.patterns):
+            if fits.fullmatch(full) and (folder or not only):
+                return not negated
+            if negated and any(fits.fullmatch(full[:end]) for end in range(1, len(full)) if full[end] == "/"):
+                return False
+        return False
 
     def word(self, path, folder):
         """What it says of a path that comes before its next entry, or is that of it."""

@@ -14,6 +14,7 @@ use zoneward_sectors::restore::{StrayScope, UnlistableDir, strays};
 use zoneward_sectors::scan::glob::is_cachedir_tag;
 use zoneward_sectors::scan::state_dirs;
 use zoneward_sectors::tree::entry::is_at_or_below;
+use zoneward_sources::excludes::filters::FilterMatcher;
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
@@ -98,11 +99,18 @@ pub(super) fn strays_of(
 ) -> Result<Vec<UnlistableDir>, ZoneError> {
     let at = PathBuf::from(OsString::from_vec(below(dir, &branch.top)));
     let own = OwnPaths::new(zone, &at)?;
+    let matcher = |top: &[u8], filters| FilterMatcher::new(filters, &at.join(OsStr::from_bytes(top)));
+    let filters = Vec::from_iter(branch.filters().map(|(top, filters)| (matcher(&top, filters), top)));
+    let is_filtered = |path: &[u8], is_dir: bool| {
+        let mut around = filters.iter().filter(|(_, top)| is_at_or_below(path, top));
+        around.any(|(filters, top)| filters.excludes(crate::tree::below(path, top), is_dir))
+    };
     let stays = |path: &[u8], is_dir: bool| {
         let place = join(&branch.top, path);
         let here = at.join(OsStr::from_bytes(path));
         let is_in_cache = || here.parent().is_some_and(is_cache);
         branch.leaves_out(path, is_dir, &is_in_cache)
+            || is_filtered(path, is_dir)
             || touches_unknown(unknown, &place, is_dir)
             || own.touches(&here, is_dir)
     };

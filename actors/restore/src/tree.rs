@@ -24,6 +24,7 @@ use logs::LogMatcher;
 use scanned_paths::{ScanRecord, ScanTime};
 use zoneward_backup::copies::keyless::closed;
 use zoneward_model::records::State;
+use zoneward_model::sources::exclude_filters::ExcludeFilters;
 use zoneward_model::sources::names;
 use zoneward_sectors::catalog::MergedEntries;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
@@ -333,6 +334,11 @@ impl Branch {
             }
         }
         true
+    }
+
+    /// The exclude filters of its sources, each with the source's path relative to the branch's top.
+    pub(crate) fn filters(&self) -> impl Iterator<Item = (Vec<u8>, &ExcludeFilters)> {
+        self.speakers.iter().filter_map(|speaker| Some((self.relative(&speaker.at)?, &speaker.looked.filters)))
     }
 
     /// Whether a path of the whole tree is in one of the sources, and that one's patterns include it.

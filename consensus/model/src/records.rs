@@ -41,6 +41,7 @@ use crate::records::system_data::changes::RecordChanges;
 use crate::records::table::RecordTable;
 use crate::records::users::User;
 use crate::sources::consistency::ReadOptions;
+use crate::sources::exclude_filters::ExcludeFilters;
 use crate::sources::journals::ZoneJournals;
 use crate::sources::mirrors::Mirrors;
 use crate::sources::target_choice::TargetChoice;
@@ -441,6 +442,8 @@ pub struct Source {
     pub targets: TargetChoice,
     pub excludes: Vec<String>,
     pub exclude_caches: bool,
+    #[serde(default, skip_serializing_if = "ExcludeFilters::is_empty")]
+    pub filters: Box<ExcludeFilters>,
     pub one_file_system: bool,
     pub added_ms: u64,
     /// File systems of the source at the last backup, as each node that backs it up sees them.
@@ -489,6 +492,7 @@ impl Source {
             targets: TargetChoice::new(),
             excludes: Vec::new(),
             exclude_caches: false,
+            filters: Box::default(),
             one_file_system: false,
             added_ms: 0,
             grounds: BTreeMap::new(),

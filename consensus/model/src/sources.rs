@@ -2,6 +2,7 @@
 
 pub mod consistency;
 pub mod continuous;
+pub mod exclude_filters;
 pub mod journals;
 pub mod mirrors;
 pub mod names;

@@ -25,7 +25,7 @@ pub use self::add::{AddSource, IfKnown, SharedPath, SourceReaders, add};
 pub use self::change::{ChangeSource, ChangedSource, SourceNote, change, forget_older_keys, hand_over, remove, undo};
 pub use self::choice::earlier_copies;
 pub use self::relocate::{MoveFolder, move_folder};
-pub use self::settings::{PatternChange, ReadChange, SourceSettings};
+pub use self::settings::{FilterChange, PatternChange, ReadChange, SourceSettings};
 pub use self::workload::has_parts;
 use crate::errors::Failure;
 use crate::paths::source_paths::no_source;

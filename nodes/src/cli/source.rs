@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use zoneward_base::message::Text;
 
 #[derive(Debug, Subcommand)]
 pub enum SourceCommand {
@@ -141,11 +142,12 @@ pub struct SourceArgs {
 /// What of a source is left out.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RuleArgs {
-    /// Exclude paths that match this pattern (repeatable). Replaces the source's existing patterns. '' excludes nothing
+    /// Exclude paths that match this pattern (repeatable). Replaces the source's existing patterns. '' excludes nothing,
+    /// and '!GLOB' includes what earlier patterns exclude
     #[arg(long, value_name = "GLOB")]
     pub exclude: Vec<String>,
-    /// Read patterns for --exclude from this file, one per line (repeatable)
-    #[arg(long, value_name = "FILE")]
+    /// Read patterns for --exclude from this file, one per line (repeatable). Lists for restic and Borg work too
+    #[arg(long, alias = "exclude-file", value_name = "FILE")]
     pub exclude_from: Vec<PathBuf>,
     /// Also exclude paths that match this pattern (repeatable). Existing patterns are kept
     #[arg(long, value_name = "GLOB")]
@@ -156,17 +158,39 @@ pub struct RuleArgs {
     /// Exclude the content of folders that are marked with CACHEDIR.TAG. `=no` includes it again
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub exclude_caches: Option<bool>,
+    /// Exclude files that are larger than this, such as 500M. `none` removes the limit
+    #[arg(long, value_name = "SIZE", value_parser = parse_size_limit)]
+    pub exclude_larger_than: Option<SizeLimit>,
+    /// Exclude the content of folders that hold a file of this name, which must begin with HEADER if that is given
+    /// (repeatable). Replaces the source's existing names. '' removes them
+    #[arg(long, value_name = "NAME[:HEADER]")]
+    pub exclude_if_present: Vec<String>,
+    /// Read more patterns from each file of this name in the source, as Git does from .gitignore. '' turns this off
+    #[arg(long, value_name = "NAME")]
+    pub ignore_file_name: Option<String>,
     /// Exclude other file systems that are mounted inside the source. `=no` includes them again
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub one_file_system: Option<bool>,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct SizeLimit(pub Option<u64>);
+
+fn parse_size_limit(text: &str) -> Result<SizeLimit, Text> {
+    if text.is_empty() || text.eq_ignore_ascii_case("none") {
+        return Ok(SizeLimit(None));
+    }
+    zoneward_ops::text::units::parse_size(text).map(|bytes| SizeLimit(Some(bytes)))
+}
+
 impl RuleArgs {
     /// Whether anything was said.
     pub fn any(&self) -> bool {
-        let Self { exclude, exclude_from, also_exclude, no_exclude, exclude_caches, one_file_system } = self;
-        [exclude, also_exclude, no_exclude].iter().any(|p| !p.is_empty())
+        let Self { exclude, exclude_from, also_exclude, no_exclude, exclude_caches, one_file_system, .. } = self;
+        [exclude, also_exclude, no_exclude, &self.exclude_if_present].iter().any(|p| !p.is_empty())
             || !exclude_from.is_empty()
+            || self.exclude_larger_than.is_some()
+            || self.ignore_file_name.is_some()
             || exclude_caches.or(*one_file_system).is_some()
     }
 }

@@ -146,6 +146,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         "id": s.id, "path": show_path(&s.path), "priority": s.priority, "copies": state.copies_wanted(s), "write_only": s.write_only, "nodes": s.nodes,
         "name": show_path(&state.name_on(me, s)), "devices": labels(s), "allowed_here": permitted.get(&s.id), "targets": state.target_names(&s.targets),
         "excludes": s.excludes, "exclude_caches": s.exclude_caches, "one_file_system": s.one_file_system, "entries": s.last_entries,
+        "exclude_larger_than": s.filters.larger_than, "exclude_if_present": s.filters.if_present, "ignore_file_name": s.filters.ignore_file_name,
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
         "continuous": s.continuous, "kind": state.kind_name(s), "command": s.reading.command, "from": s.reading.from, "password_file": s.reading.password_file,
@@ -184,13 +185,25 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.row("      write-only: restoring requires the owner's key");
         }
         for pattern in &s.excludes {
-            let slip = Excludes::new(std::slice::from_ref(pattern)).err();
+            let slip = Excludes::with_negation(std::slice::from_ref(pattern)).err();
             let slip = slip.map_or_else(Text::default, |e| t!("  CANNOT BE USED: it {}", e.problem));
             let label = word("excludes:");
             out.answer(format!("      {label} {}{}", zoneward_ops::text::escape::one_line(pattern), listed(&slip)));
         }
         if s.exclude_caches {
             out.row("      excludes the contents of cache directories (--exclude-caches)");
+        }
+        if let Some(limit) = s.filters.larger_than {
+            out.row(t!(
+                "      excludes files larger than {} (--exclude-larger-than)",
+                zoneward_ops::text::units::bytes(limit)
+            ));
+        }
+        for marker in &s.filters.if_present {
+            out.row(t!("      excludes the contents of folders that hold {marker:?} (--exclude-if-present)"));
+        }
+        if let Some(name) = &s.filters.ignore_file_name {
+            out.row(t!("      reads patterns from files named {name:?} (--ignore-file-name)"));
         }
         if s.one_file_system {
             out.row("      does not cross file systems (--one-file-system)");

@@ -22,6 +22,7 @@ mod backing_up {
     pub(crate) mod backlog;
     pub(crate) mod databases;
     pub(crate) mod end_to_end;
+    mod exclude_filters;
     pub(crate) mod exclusions;
     pub(crate) mod hashing;
     pub(crate) mod hooks_and_snapshots;

@@ -63,6 +63,7 @@ scripted! {
         files_are_encrypted_where_the_server_can_and_else_it_is_said,
         a_server_that_has_stopped_encrypting_is_refused,
         a_recovery_kit_on_the_share_is_left_out,
+        the_log_of_an_excluded_database_on_the_share_is_left_out,
         a_server_with_few_credits_gives_all_files,
         what_a_share_hides_keeps_its_last_version,
         half_an_emoji_in_a_name_costs_no_other_file,

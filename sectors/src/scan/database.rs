@@ -7,7 +7,7 @@
 use std::fs::File;
 use std::sync::atomic::AtomicBool;
 
-pub use crate::scan::database_files::{JOURNAL, SHARED, WAL, begins_log, begins_one, is_one, owner};
+pub use crate::scan::database_files::{JOURNAL, SHARED, WAL, begins_log, begins_one, is_log, is_one, owner};
 use crate::scan::walk::ScannedEntry;
 
 /// There is no whole copy of a database. The implementation of [`DatabaseCopier`] reports why.

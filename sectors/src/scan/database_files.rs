@@ -29,6 +29,11 @@ pub fn begins_log(content: &[u8]) -> bool {
     LOGS.iter().any(|log| content.starts_with(log))
 }
 
+/// Whether these first bytes are those of a log, active or finished. SQLite empties a finished log, or zeroes its header.
+pub fn is_log(content: &[u8]) -> bool {
+    begins_log(content) || content.iter().take(8).all(|byte| *byte == 0)
+}
+
 /// The database that a file of this name belongs to, if any, and the name's suffix.
 pub fn owner(name: &[u8]) -> Option<(&[u8], &'static [u8])> {
     [WAL, JOURNAL, SHARED].into_iter().find_map(|end| Some((name.strip_suffix(end)?, end)))

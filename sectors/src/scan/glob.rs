@@ -19,10 +19,13 @@
 //!
 //! Whoever walks the tree leaves out what fits with all that is below it. The source's own root is never left out:
 //! an exclude rule must not turn a source into an empty one. For the same reason, `foo/**` excludes nothing from a
-//! source that is somewhere below `foo`. There is no negation: a rule that brings back what
-//! another one takes away makes it hard to tell what is backed up, so `!` is refused by name.
+//! source that is somewhere below `foo`.
+//!
+//! In the list of a source, `!pattern` cancels the patterns before it for what it matches, and for all below that. As
+//! in restic, it cannot bring back anything from an excluded directory, because the walker does not enter that.
 
 mod index;
+pub mod lists;
 mod names;
 
 use std::cell::LazyCell;
@@ -39,6 +42,9 @@ use index::PatternIndex;
 pub const PATTERNS_MAX: usize = 10_000;
 /// Bytes of one pattern: as long as any path the kernel takes.
 pub const PATTERN_LEN_MAX: usize = 4096;
+
+/// The characters that do not stand for themselves.
+pub const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 
 /// The first bytes of a valid `CACHEDIR.TAG` file (<https://bford.info/cachedir/>).
 const CACHEDIR_SIGNATURE: &[u8] = b"Signature: 8a477f597d28d172789f06886806bc55";
@@ -57,7 +63,7 @@ pub enum PatternProblem {
     TooLong,
     #[error("is one of more than {PATTERNS_MAX} patterns")]
     TooMany,
-    #[error("begins with !: exclude patterns cannot be negated; write narrower patterns, or \\! for a name with !")]
+    #[error("begins with !, but only the exclude patterns of a source can be negated; write \\! for a name with !")]
     Negation,
     #[error("begins with ~, which is not expanded here: write the full path of the home directory")]
     Home,
@@ -75,6 +81,14 @@ pub enum PatternProblem {
     BackwardRange,
     #[error("contains a NUL byte")]
     ZeroByte,
+    #[error("uses an environment variable that is not set; write \\$ for a name with $")]
+    UnsetVariable,
+    #[error("is a regular expression, which is not supported: rewrite it with wildcards")]
+    Regex,
+    #[error("has a * inside a name, where Borg also matches slashes: use the prefix sh: if it need not match any")]
+    StarInName,
+    #[error("is a rule of a Borg patterns file or an rsync filter: write one pattern on each line, with ! to include")]
+    FilterRule,
     /// It parses, but a source cannot be backed up with it.
     #[error("excludes files that were backed up before, so that none is left")]
     Everything,
@@ -104,21 +118,35 @@ impl fmt::Display for PatternError {
 pub struct Excludes {
     patterns: Vec<Pattern>,
     index: PatternIndex,
+    has_negation: bool,
 }
 
 impl Excludes {
+    /// Compiles patterns that select files. None may be negated.
     pub fn new(patterns: &[String]) -> Result<Excludes, PatternError> {
+        match patterns.iter().find(|pattern| pattern.starts_with('!')) {
+            Some(pattern) => Err(named(None, pattern, PatternProblem::Negation)),
+            None => Self::with_negation(patterns),
+        }
+    }
+
+    /// Compiles an exclude list, whose order matters if it has patterns that begin with `!`.
+    pub fn with_negation(patterns: &[String]) -> Result<Excludes, PatternError> {
         if let Some(extra) = patterns.get(PATTERNS_MAX) {
             return Err(named(None, extra, PatternProblem::TooMany));
         }
-        let compiled = patterns.iter().map(|p| Pattern::new(p).map_err(|problem| named(None, p, problem)));
-        let mut compiled: Vec<Pattern> = compiled.collect::<Result<_, _>>()?;
-        // In a class, a decomposed accent would be two characters.
-        for pattern in patterns.iter().filter(|p| !p.is_ascii() && !p.contains('[')) {
-            let forms: [String; 2] = [pattern.nfc().collect(), pattern.nfd().collect()];
-            compiled.extend(forms.iter().filter(|form| *form != pattern).filter_map(|form| Pattern::new(form).ok()));
+        let mut compiled = Vec::with_capacity(patterns.len());
+        for pattern in patterns {
+            compiled.push(Pattern::new(pattern).map_err(|problem| named(None, pattern, problem))?);
+            // In a class, a decomposed accent would be two characters.
+            if !pattern.is_ascii() && !pattern.contains('[') {
+                let forms: [String; 2] = [pattern.nfc().collect(), pattern.nfd().collect()];
+                let others = forms.iter().filter(|form| *form != pattern);
+                compiled.extend(others.filter_map(|form| Pattern::new(form).ok()));
+            }
         }
-        Ok(Excludes { index: PatternIndex::new(&compiled), patterns: compiled })
+        let has_negation = compiled.iter().any(|pattern| pattern.is_negated);
+        Ok(Excludes { index: PatternIndex::new(&compiled), patterns: compiled, has_negation })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -132,7 +160,22 @@ impl Excludes {
         if rel_path.is_empty() || self.patterns.is_empty() {
             return false;
         }
-        self.matching(rel_path, abs_path, is_dir).max().is_some()
+        let Some(last) = self.matching(rel_path, abs_path, is_dir).max() else { return false };
+        if self.patterns[last].is_negated {
+            return false;
+        }
+        if !self.has_negation {
+            return true;
+        }
+        let is_later_negation = |position: usize| position > last && self.patterns[position].is_negated;
+        let mut folders = (1..abs_path.len()).filter(|end| abs_path[*end] == b'/').map(|end| &abs_path[..end]);
+        !folders.any(|folder| self.matching(folder, folder, true).any(is_later_negation))
+    }
+
+    /// Whether the last pattern that matches this very entry excludes it, as in a `.gitignore`. `None` if none matches.
+    /// The patterns are anchored at the start of `path`.
+    pub fn last_match(&self, path: &[u8], is_dir: bool) -> Option<bool> {
+        self.matching(path, path, is_dir).max().map(|last| !self.patterns[last].is_negated)
     }
 
     /// The positions of the patterns that match an entry, in no particular order.
@@ -155,24 +198,14 @@ fn components(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     path.split(|b| *b == b'/').filter(|name| !name.is_empty())
 }
 
-/// Reads a patterns file: one pattern per line; blank lines and lines that begin with `#` are ignored, and patterns are
-/// trimmed. Every pattern is checked, so that an error can name its line. `\#` begins a pattern with `#`, and `[ ]`
-/// stands for a space at either end.
-pub fn parse_patterns_file(text: &str) -> Result<Vec<String>, PatternError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut out = Vec::new();
-    for (i, line) in text.lines().enumerate() {
-        let pattern = line.trim();
-        if pattern.is_empty() || pattern.starts_with('#') {
-            continue;
-        }
-        if out.len() == PATTERNS_MAX {
-            return Err(named(Some(i + 1), pattern, PatternProblem::TooMany));
-        }
-        Pattern::new(pattern).map_err(|problem| named(Some(i + 1), pattern, problem))?;
-        out.push(pattern.to_owned());
-    }
-    Ok(out)
+/// A pattern without the `!` that negates it.
+pub fn without_negation(pattern: &str) -> &str {
+    pattern.strip_prefix('!').unwrap_or(pattern)
+}
+
+/// The pattern for exactly this name or path.
+pub fn escaped(name: &str) -> String {
+    name.chars().flat_map(|c| SPECIAL.contains(&c).then_some('\\').into_iter().chain([c])).collect()
 }
 
 fn named(line: Option<usize>, pattern: &str, problem: PatternProblem) -> PatternError {
@@ -184,6 +217,7 @@ struct Pattern {
     /// Never empty; an unanchored one begins with [`GlobComponent::Any`].
     components: Vec<GlobComponent>,
     dirs_only: bool,
+    is_negated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -210,14 +244,13 @@ enum GlobToken {
 
 impl Pattern {
     fn new(text: &str) -> Result<Pattern, PatternProblem> {
+        let is_negated = text.starts_with('!');
+        let text = without_negation(text);
         if text.is_empty() {
             return Err(PatternProblem::Empty);
         }
         if text.len() > PATTERN_LEN_MAX {
             return Err(PatternProblem::TooLong);
-        }
-        if text.starts_with('!') {
-            return Err(PatternProblem::Negation);
         }
         if text == "~" || text.starts_with("~/") {
             return Err(PatternProblem::Home);
@@ -245,7 +278,7 @@ impl Pattern {
             // `foo/**` is what is below `foo`: at least one component.
             components.push(GlobComponent::Glob(vec![GlobToken::Star]));
         }
-        Ok(Pattern { components, dirs_only })
+        Ok(Pattern { components, dirs_only, is_negated })
     }
 
     /// Whether it matches the whole path, whose first `root_depth` components name the source.

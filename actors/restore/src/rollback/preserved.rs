@@ -21,6 +21,7 @@ use zoneward_model::records::{Task, TaskState};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::scan::state_dirs;
 use zoneward_sectors::tree::entry::is_at_or_below;
+use zoneward_sources::excludes::filters::FilterMatcher;
 use zoneward_zone::Zone;
 use zoneward_zone::home::kits;
 use zoneward_zone::util::paths::is_within;
@@ -50,6 +51,8 @@ struct PreservedPathFinder<'a> {
     root: PathBuf,
     /// The source and those inside it, each with its path.
     scans: Vec<(Vec<u8>, ScanRecord)>,
+    /// The filters of each of `scans`, applied to this tree and to `other`.
+    filters: Vec<(FilterMatcher, Option<FilterMatcher>)>,
     /// Whether paths that the checkpoint could not read count. Among restored files they do not.
     counts_unread: bool,
     /// The tree that takes this one's place, if it exists.
@@ -91,11 +94,15 @@ impl<'a> PreservedPathFinder<'a> {
             let path = join(swap.top(), below(&source.path, &swap.path.0));
             scans.push((path, ScanRecord::new(state, source, &task, &source.path, b"")));
         }
-        Self { swap, root, scans, counts_unread: true, other: None, found: Vec::new() }
+        Self { swap, root, scans, filters: Vec::new(), counts_unread: true, other: None, found: Vec::new() }
     }
 
     fn run(mut self) -> Result<Vec<(Vec<u8>, Reason)>, RollbackError> {
         let root = self.root.clone();
+        for (top, scan) in &self.scans {
+            let matcher = |tree: &PathBuf| FilterMatcher::new(&scan.filters, &at(tree, top));
+            self.filters.push((matcher(&root), self.other.as_ref().map(matcher)));
+        }
         let mut todo = vec![Vec::new()];
         while let Some(dir) = todo.pop() {
             match self.list(&dir, &mut todo) {
@@ -157,14 +164,19 @@ impl<'a> PreservedPathFinder<'a> {
         }
         let rights = if kind.is_dir() { Access::READ_OK | Access::EXEC_OK } else { Access::READ_OK };
         let mut reason = None;
-        for (top, scan) in self.scans.iter().filter(|(top, _)| is_at_or_below(path, top)) {
+        for ((top, scan), (filters, other_filters)) in self.scans.iter().zip(&self.filters) {
+            if !is_at_or_below(path, top) {
+                continue;
+            }
             let inside = below(path, top);
             let matches = !inside.is_empty() && scan.left_out.as_ref().is_some_and(|rule| rule(inside, kind.is_dir()));
             let is_skipped = (scan.caches && is_cached) || (scan.one_file_system && is_subvolume && !inside.is_empty());
+            // A marker or an ignore file that was deleted since the checkpoint still explains why that lacks a path.
+            let was_ignored = other_filters.as_ref().is_some_and(|other| other.is_ignored(inside, kind.is_dir()));
             // No file has this name, so it tells whether the content of a folder was unread.
             let probe = if kind.is_dir() { join(inside, b"\0") } else { inside.to_vec() };
             let lacks = |other: &PathBuf| metadata_in(other, path).is_none();
-            if matches || is_skipped {
+            if matches || is_skipped || was_ignored || filters.excludes(inside, kind.is_dir()) {
                 reason = reason.or(Some(Reason::Excluded));
             } else if self.counts_unread && scan.is_named_unread(&probe) {
                 reason = Some(Reason::Unreadable);

@@ -6,6 +6,7 @@
 
 use zoneward_model::records::migrate::text_fields::UnreadPaths;
 use zoneward_model::records::{Checkpoint, Source, State, Task, TaskState};
+use zoneward_model::sources::exclude_filters::ExcludeFilters;
 use zoneward_model::sources::names;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::path_display::show_path;
@@ -29,6 +30,9 @@ pub(crate) struct ScanRecord {
     /// `None`: its patterns cannot be used.
     pub left_out: Option<ExcludeFilter>,
     pub caches: bool,
+    pub filters: ExcludeFilters,
+    /// The filters may have excluded something. A catalog cannot tell what.
+    has_filtered: bool,
     pub one_file_system: bool,
     /// The scan excluded something, and none of the current patterns explains that.
     pub unknown: bool,
@@ -59,7 +63,9 @@ fn back_from(state: &State, up_to: u64) -> impl Iterator<Item = &Checkpoint> {
 
 impl ScanRecord {
     pub fn new(state: &State, source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
-        let has_exclusions = !source.excludes.is_empty() || source.exclude_caches || source.one_file_system;
+        let has_filters = !source.filters.is_empty();
+        let has_exclusions =
+            !source.excludes.is_empty() || has_filters || source.exclude_caches || source.one_file_system;
         let has_excluded = task.stats.excluded > RecordedPaths::of(task).count();
         // In earlier releases, a pattern for a folder above the source excluded everything.
         let is_root_alone = task.stats.dirs == 1 && task.stats.files + task.stats.others == 0;
@@ -70,6 +76,8 @@ impl ScanRecord {
             apart: !name.starts_with(b"/") && at == names::inside(name),
             left_out: left_out_by(state, source, task).ok(),
             caches: source.exclude_caches,
+            filters: (*source.filters).clone(),
+            has_filtered: has_filters && has_excluded,
             one_file_system: source.one_file_system,
             // A backup of `/` always excludes the kernel's virtual file systems.
             unknown: has_excluded && (is_root_alone || (!has_exclusions && source.path != b"/")),
@@ -128,7 +136,7 @@ impl ScanRecord {
 
     /// Whether a missing path may have existed all the same. `path` is the topmost one that the catalog lacks.
     pub fn may_hide(&self, path: &[u8], is_dir: bool) -> bool {
-        if self.unknown || self.could_not_read(path) {
+        if self.unknown || self.has_filtered || self.could_not_read(path) {
             return true;
         }
         match &self.left_out {

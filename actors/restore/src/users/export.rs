@@ -154,14 +154,26 @@ fn records_of<'a>(zone: &'a Zone, held: &'a [HeldSource]) -> impl Iterator<Item 
 /// A source with only its path and its user's settings. Commands are omitted: they belong to this machine, and people
 /// write passwords into them.
 fn without_the_zone(source: Source) -> Source {
-    let Source { id, path, priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
-        source;
+    let Source {
+        id,
+        path,
+        priority,
+        copies,
+        excludes,
+        exclude_caches,
+        filters,
+        one_file_system,
+        reading,
+        write_only,
+        ..
+    } = source;
     let snapshot = if reading.snapshot == SnapshotKind::Command { SnapshotKind::Auto } else { reading.snapshot };
     Source {
         priority,
         copies,
         excludes,
         exclude_caches,
+        filters,
         one_file_system,
         reading: ReadOptions { snapshot, ..ReadOptions::default() },
         write_only,
@@ -261,6 +273,9 @@ fn create_zone(
     let (sources, former_nodes) = on_own_devices(zone.state(), &records_of(zone, held).collect::<Vec<_>>());
     if !former_nodes.is_empty() {
         work.propose(Command::SeparateDevices { former_nodes })?;
+    }
+    if sources.iter().any(Source::has_filters_or_negation) {
+        work.propose(work.state().upgrade(zoneward_model::commands::LEVEL))?;
     }
     for source in sources {
         // A source that is no longer backed up may date from a time when the user had more rights.

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::message::Text;
+use zoneward_model::commands::LEVEL;
 use zoneward_model::limits::{USER_SOURCES_MAX, USERS_MAX};
 use zoneward_model::records::policy::Schedule;
 use zoneward_model::records::users::{Rights, User};
@@ -266,10 +267,13 @@ fn place_one(
     if let Some(why) = in_the_way(state, node, &place) {
         said.clashes.push(t!("{}: {why}", show_path(was)));
     }
-    if let Err(e) = Excludes::new(&offered.source.excludes) {
+    if offered.source.has_filters_or_negation() && state.feature_level() < LEVEL {
+        said.clashes.push(t!("{}: its exclude rules need feature level {LEVEL}", show_path(was)));
+    }
+    if let Err(e) = Excludes::with_negation(&offered.source.excludes) {
         said.clashes.push(t!("{}: one of its exclude patterns is invalid: {e}", show_path(was)));
     }
-    let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
+    let Source { priority, copies, excludes, exclude_caches, filters, one_file_system, reading, write_only, .. } =
         offered.source.clone();
     let reading = ReadOptions { snapshot: reading.snapshot, ..ReadOptions::default() };
     let source = Source {
@@ -277,6 +281,7 @@ fn place_one(
         copies,
         excludes,
         exclude_caches,
+        filters,
         one_file_system,
         // Commands of another machine are not taken, whatever the export says.
         reading: if reading.fault().is_some() { ReadOptions::default() } else { reading },

@@ -202,7 +202,7 @@ impl SourceKind for BucketKind {
 }
 
 pub(crate) fn excludes(source: &Source) -> Result<Excludes, WorkloadError> {
-    Excludes::new(&source.excludes).map_err(|e| WorkloadError::Unfit(Text::of(&e)))
+    Excludes::with_negation(&source.excludes).map_err(|e| WorkloadError::Unfit(Text::of(&e)))
 }
 
 /// A bucket whose listing is complete.

@@ -21,6 +21,12 @@ pub(crate) fn digest(settings: &impl Serialize) -> Digest {
 }
 
 pub fn of_source(source: &Source) -> Digest {
+    // Without filters, the hash is the same as in releases that did not know them.
+    let others = of_source_without_filters(source);
+    if source.filters.is_empty() { others } else { digest(&(others, &source.filters)) }
+}
+
+fn of_source_without_filters(source: &Source) -> Digest {
     let Source { id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading, .. } = source;
     let settings = (id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading);
     if let Some(every_s) = source.expect_every_s {

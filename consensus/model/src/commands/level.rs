@@ -32,6 +32,7 @@ impl Command {
             | Self::Erase { .. }
             | Self::RenameSource { .. } => LEVEL,
             Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => LEVEL,
+            Self::PutSource { source } if !source.filters.is_empty() => LEVEL,
             Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => LEVEL,
             Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => PREVIOUS_LEVEL,
             Self::Upgrade { level, .. } => PREVIOUS_LEVEL.max(*level),

@@ -247,7 +247,7 @@ fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Re
     if !state.targets.keys().any(|target| cx.reaches(*target)) {
         all.push(t!("this node cannot reach any target directly: without {name}, it may be unable to back up"));
     }
-    let is_bound = |pattern: &&String| pattern.as_bytes().starts_with(&source.path);
+    let is_bound = |pattern: &&String| pattern.trim_start_matches('!').as_bytes().starts_with(&source.path);
     if let Some(pattern) = source.excludes.iter().find(is_bound)
         && path.as_os_str().as_bytes() != source.path
     {

@@ -8,13 +8,12 @@ use std::path::{Component, Path, PathBuf};
 
 use zoneward_base::message::messages;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::scan::glob::PatternError;
+pub(crate) use zoneward_sectors::scan::glob::escaped;
+use zoneward_sectors::scan::glob::{PatternError, SPECIAL};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::Shares;
 
 pub const HELP: &str = "docs/excludes.md explains patterns; nothing was changed";
-/// Glob metacharacters.
-const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 /// The most links in one path, the same as the kernel's limit.
 const LINKS_MAX: usize = 40;
 
@@ -111,11 +110,6 @@ fn name(component: &str) -> Option<String> {
         }
     }
     Some(out)
-}
-
-/// The pattern for exactly this name.
-pub(crate) fn escaped(name: &str) -> String {
-    name.chars().flat_map(|c| SPECIAL.contains(&c).then_some('\\').into_iter().chain([c])).collect()
 }
 
 #[cfg(test)]

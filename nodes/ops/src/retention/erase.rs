@@ -60,7 +60,7 @@ fn paths_of(zone: &Zone, text: &Path) -> Result<Vec<ErasedPath>, Failure> {
         // A link is erased as a link, and not the file that it leads to.
         let others = if typed_path.is_symlink() { Vec::new() } else { other_names(state, &typed_path) };
         names.extend(others.into_iter().map(|name| name.into_os_string().into_encoded_bytes()));
-        // A database's logs have its content too, and are backed up by themselves once it is excluded.
+        // A database's logs have its content too, and backups from a snapshot hold them.
         if typed_path.is_file() && File::open(&typed_path).and_then(|file| database::is_one(&file)).unwrap_or(false) {
             let ends = [database::WAL, database::SHARED, database::JOURNAL];
             names.extend(names.clone().iter().flat_map(|name| ends.map(|end| [name, end].concat())));
@@ -235,12 +235,15 @@ pub fn order(
         let Some(mut source) = cx.state().sources.get(id).cloned() else { continue };
         let own = plan.paths.iter().filter(|erased| erased.source == *id);
         let mut added = Vec::from_iter(own.filter_map(|erased| pattern(&source, &erased.path)));
-        added.retain(|pattern| !source.excludes.contains(pattern));
-        if !added.is_empty() {
-            source.excludes.extend(added.iter().cloned());
-            cx.propose(Command::PutSource { source })?;
-            order.excludes.extend(added.into_iter().map(|pattern| (*id, pattern)));
+        let before = source.excludes.clone();
+        for pattern in &added {
+            erased::enforce(&mut source.excludes, pattern);
         }
+        if source.excludes != before {
+            cx.propose(Command::PutSource { source })?;
+        }
+        added.retain(|pattern| !before.contains(pattern));
+        order.excludes.extend(added.into_iter().map(|pattern| (*id, pattern)));
     }
     // An outer source goes first: it would otherwise take over the files of an inner one.
     let mut to_remove =

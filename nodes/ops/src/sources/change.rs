@@ -23,13 +23,14 @@ use zoneward_zone::util::log::chain;
 
 use super::devices;
 use super::settings::{SourceSettings, checked_readers};
-use super::{choice, continuous, drills, inherit, known, remote, workload};
+use super::{choice, continuous, drills, erased, inherit, known, remote, workload};
 use crate::errors::{Failure, table, typed};
 use crate::i18n::next_commands;
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::paths::patterns::escaped;
 use crate::paths::patterns::resolver::PatternNotes;
 use crate::text::units::show_path;
+use crate::zone::feature_level::require_level;
 use crate::{Caller, OpContext, OpOutcome};
 
 /// How long this node may take to learn of a source that the leader has.
@@ -223,11 +224,19 @@ pub(super) fn refuse_own(cx: &OpContext, state: &State, source: &Source, field: 
 
 /// Whether a source that has been backed up may get fewer files into its next backup.
 fn leaves_more_out(new: &Source, old: &Source) -> bool {
-    let has_new_pattern = new.excludes.iter().any(|pattern| !old.excludes.contains(pattern));
+    let is_negated = |pattern: &&String| pattern.starts_with('!');
+    let has_new_pattern = new.excludes.iter().any(|pattern| !is_negated(&pattern) && !old.excludes.contains(pattern));
+    // Removing or moving a negated pattern excludes more too. Appending to the list does neither.
+    let includes_less = old.excludes.iter().any(|it| is_negated(&it)) && !new.excludes.starts_with(&old.excludes);
+    let has_lower_limit = new.filters.larger_than.unwrap_or(u64::MAX) < old.filters.larger_than.unwrap_or(u64::MAX);
+    let has_new_marker = new.filters.if_present.iter().any(|marker| !old.filters.if_present.contains(marker));
+    let ignore_file = &new.filters.ignore_file_name;
+    let has_new_ignore_file = ignore_file.is_some() && *ignore_file != old.filters.ignore_file_name;
+    let filters_more = has_lower_limit || has_new_marker || has_new_ignore_file;
     let skips_caches_now = new.exclude_caches && !old.exclude_caches;
     let skips_mounts_now = new.one_file_system && !old.one_file_system;
     let was_backed_up = old.last_entries > 0;
-    was_backed_up && (has_new_pattern || skips_caches_now || skips_mounts_now)
+    was_backed_up && (has_new_pattern || includes_less || filters_more || skips_caches_now || skips_mounts_now)
 }
 
 /// The steps that adding and changing share, once a source's path and readers are known.
@@ -246,11 +255,17 @@ impl SourcePut<'_> {
             remote::begin(&mut source);
             inherit::restrict_new(&cx.state(), &mut source);
         }
-        let pattern_notes = self.settings.apply(cx, &mut source)?;
+        let mut pattern_notes = self.settings.apply(cx, &mut source)?;
         workload::complete_path(cx, &mut source);
-        if before.is_none() {
-            super::erased::refuse_inside(&cx.state(), &source)?;
-            super::erased::exclude(&cx.state(), &mut source);
+        if let Some(old) = &before {
+            let removed = &self.settings.patterns.remove;
+            pattern_notes.meant.extend(erased::keep_excluded(&cx.state(), old, &mut source, removed)?);
+        } else {
+            erased::refuse_inside(&cx.state(), &source)?;
+            erased::exclude(&cx.state(), &mut source);
+        }
+        if source.has_filters_or_negation() {
+            require_level(&cx.state())?;
         }
         workload::check(&cx.state(), &source)?;
         remote::complete(cx, before.as_ref(), &mut source, self.settings)?;

@@ -1,10 +1,13 @@
 //! Keeps erased paths out of later backups. An erasure names the sources that had a path when it was ordered. A source
 //! that comes to contain the path later must exclude it too.
+//!
+//! The pattern of an erased path comes after every negated pattern, and leaves a list only if it is removed by name.
 
+use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
 use zoneward_zone::util::paths::is_within;
 
-use crate::errors::{Failure, table};
+use crate::errors::{Failure, table, typed};
 use crate::paths::patterns::escaped;
 use crate::text::units::show_path;
 
@@ -43,8 +46,12 @@ pub(super) fn refuse_inside(state: &State, source: &Source) -> Result<(), Failur
     if !erased_near(state, source).iter().any(|(path, is_open)| *is_open && is_within(&source.path, path)) {
         return Ok(());
     }
-    let what = t!("{} is being erased, and cannot be backed up until that is done", show_path(&source.path));
-    Err(Failure::new(table::CHANGE_REFUSED, what).help("zoneward erase --status"))
+    Err(being_erased(&source.path))
+}
+
+fn being_erased(path: &[u8]) -> Failure {
+    let what = t!("{} is being erased, and cannot be backed up until that is done", show_path(path));
+    Failure::new(table::CHANGE_REFUSED, what).help("zoneward erase --status")
 }
 
 /// Gives a source the patterns for the erased paths inside it.
@@ -53,9 +60,49 @@ pub(super) fn exclude(state: &State, source: &mut Source) {
         if path != source.path
             && is_within(&path, &source.path)
             && let Some(pattern) = pattern(&path)
-            && !source.excludes.contains(&pattern)
         {
-            source.excludes.push(pattern);
+            enforce(&mut source.excludes, &pattern);
         }
     }
+}
+
+/// Puts a pattern into a list so that no negated pattern cancels it.
+pub(crate) fn enforce(excludes: &mut Vec<String>, pattern: &str) {
+    if !excludes.iter().rev().take_while(|other| !other.starts_with('!')).any(|other| other == pattern) {
+        excludes.retain(|other| other != pattern);
+        excludes.push(pattern.to_owned());
+    }
+}
+
+/// Keeps the patterns of erased paths in force when the list of a source changes. Only one that is among `removed` goes,
+/// once its erasure is done. Returns a note for each that the new list lacked.
+pub(super) fn keep_excluded(
+    state: &State,
+    before: &Source,
+    source: &mut Source,
+    removed: &[String],
+) -> Result<Vec<Text>, Failure> {
+    let mut notes = Vec::new();
+    for erasure in state.erasures() {
+        for erased in &erasure.order.paths {
+            let Some(holder) = state.source_ever(erased.source) else { continue };
+            let path = full_path(holder, &erased.path);
+            let Some(pattern) = pattern(&path).filter(|pattern| before.excludes.contains(pattern)) else { continue };
+            let shown = show_path(&path);
+            if !source.excludes.contains(&pattern) {
+                if erasure.verified_ms.is_none() && removed.contains(&pattern) {
+                    return Err(being_erased(&path));
+                }
+                if removed.contains(&pattern) {
+                    continue;
+                }
+                notes.push(t!(
+                    "{shown} stays excluded, because it was erased. To back it up again, use --no-exclude {}",
+                    typed(&pattern)
+                ));
+            }
+            enforce(&mut source.excludes, &pattern);
+        }
+    }
+    Ok(notes)
 }

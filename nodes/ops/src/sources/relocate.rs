@@ -39,17 +39,19 @@ impl MoveFolder {
         let [from, to] = [&self.from, &self.to].map(|path| escaped(&show_path(path)));
         let mut all = Vec::new();
         for pattern in &source.excludes {
-            let rest = pattern.strip_prefix(&from).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+            let negation = if pattern.starts_with('!') { "!" } else { "" };
+            let rest =
+                pattern[negation.len()..].strip_prefix(&from).filter(|rest| rest.is_empty() || rest.starts_with('/'));
             if rest.is_none() || !is_moved {
                 all.push(pattern.clone());
             }
             if let Some(rest) = rest
                 && (is_moved || meet(&source.path, &self.to))
-                && !source.excludes.contains(&format!("{to}{rest}"))
             {
-                all.push(format!("{to}{rest}"));
+                all.push(format!("{negation}{to}{rest}"));
             }
         }
+        super::settings::remove_duplicates(&mut all);
         all
     }
 

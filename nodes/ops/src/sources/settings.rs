@@ -6,6 +6,7 @@ use zoneward_base::message::Text;
 use zoneward_model::limits::{COPIES_MAX, HOOK_LEN_MAX};
 use zoneward_model::records::{Source, State};
 use zoneward_model::sources::consistency::{ReadFault, ReadOptions, SnapshotKind};
+use zoneward_model::sources::exclude_filters::ExcludeFilters;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::scan::glob::{Excludes, PatternError};
 use zoneward_targets::Credentials;
@@ -14,6 +15,11 @@ use crate::errors::{Failure, table};
 use crate::paths::patterns::PatternRefusal;
 use crate::paths::patterns::resolver::{PatternNotes, PatternResolver};
 use crate::{Caller, OpContext};
+
+/// Each marker file costs a lookup in every folder.
+const MARKERS_MAX: usize = 32;
+/// Bytes of a file name.
+const NAME_LEN_MAX: usize = 255;
 
 /// A setting that is `None` stays as it is, or gets the default in a new source.
 #[derive(Debug, Default)]
@@ -25,6 +31,7 @@ pub struct SourceSettings {
     pub targets: Option<Vec<TargetId>>,
     pub patterns: PatternChange,
     pub exclude_caches: Option<bool>,
+    pub filters: FilterChange,
     pub one_file_system: Option<bool>,
     pub write_only: Option<bool>,
     pub continuous: Option<bool>,
@@ -44,6 +51,16 @@ pub struct PatternChange {
     pub replace: Option<Vec<String>>,
     pub add: Vec<String>,
     pub remove: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct FilterChange {
+    /// `Some(None)` removes the limit.
+    pub larger_than: Option<Option<u64>>,
+    /// Replaces the marker files.
+    pub if_present: Option<Vec<String>>,
+    /// `Some(None)` turns ignore files off.
+    pub ignore_file_name: Option<Option<String>>,
 }
 
 /// Changes to a source's commands and snapshot. A blank command removes the old one.
@@ -89,6 +106,7 @@ impl SourceSettings {
             super::choice::choose(cx, source, asked)?;
         }
         self.reading.apply(&mut source.reading)?;
+        self.filters.apply(&mut source.filters)?;
         self.patterns.apply(cx, source)
     }
 }
@@ -97,7 +115,7 @@ impl PatternChange {
     /// Refuses invalid patterns before their source is known.
     pub fn check(&self) -> Result<(), Failure> {
         let all: Vec<String> = self.replace.iter().flatten().chain(&self.add).cloned().collect();
-        Excludes::new(&all).map(drop).map_err(invalid)
+        Excludes::with_negation(&all).map(drop).map_err(invalid)
     }
 
     fn apply(&self, cx: &OpContext, source: &mut Source) -> Result<PatternNotes, Failure> {
@@ -127,10 +145,51 @@ impl PatternChange {
             }
         }
         let notes = resolver.look(&mut all, &source.excludes);
-        let mut seen = BTreeSet::new();
-        all.retain(|p| seen.insert(p.clone()));
+        remove_duplicates(&mut all);
         source.excludes = all;
         Ok(notes)
+    }
+}
+
+/// In a list with negated patterns the last match decides, so the last of equal patterns stays.
+pub(super) fn remove_duplicates(patterns: &mut Vec<String>) {
+    let has_negation = patterns.iter().any(|pattern| pattern.starts_with('!'));
+    let mut seen = BTreeSet::new();
+    if has_negation {
+        patterns.reverse();
+    }
+    patterns.retain(|pattern| seen.insert(pattern.clone()));
+    if has_negation {
+        patterns.reverse();
+    }
+}
+
+impl FilterChange {
+    fn apply(&self, filters: &mut ExcludeFilters) -> Result<(), Failure> {
+        filters.larger_than = self.larger_than.unwrap_or(filters.larger_than);
+        if let Some(markers) = &self.if_present {
+            filters.if_present.clone_from(markers);
+        }
+        if let Some(name) = &self.ignore_file_name {
+            filters.ignore_file_name.clone_from(name);
+        }
+        let refuse = |field: &str, why: Text| {
+            Err(Failure::new(table::BAD_PATTERN, "invalid exclude rule").why(why.clone()).at(field, why))
+        };
+        if filters.larger_than == Some(0) {
+            return refuse("/exclude_larger_than", t!("a size limit of 0 would exclude every file that has content"));
+        }
+        if filters.if_present.len() > MARKERS_MAX {
+            return refuse("/exclude_if_present", t!("a source can have at most {MARKERS_MAX} marker files"));
+        }
+        let markers = filters.markers().map(|(name, _)| ("/exclude_if_present", name));
+        for (field, name) in markers.chain(filters.ignore_file_name.as_deref().map(|name| ("/ignore_file_name", name)))
+        {
+            if matches!(name, "" | "." | "..") || name.contains(['/', '\0']) || name.len() > NAME_LEN_MAX {
+                return refuse(field, t!("{name:?} is not a file name: specify a name without a folder"));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -86,6 +86,8 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         SnapshotKind::Off if kind == Some(Workload::Vm) => true,
         _ => !source.is_dumped() && !source.has_images(),
     };
+    let is_folder = kind.is_none() && state.bucket_of(&source.path).is_none();
+    let filters = &source.filters;
     let misfits = [
         ("--command", "/path", reading.command.is_some() && kind != Some(Workload::Stream)),
         (
@@ -98,6 +100,9 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         ("--exclude", "/excludes", !source.excludes.is_empty() && !has_parts(source) && !is_salvaged),
         ("--snapshot", "/path", !takes_snapshot),
         ("--exclude-caches", "/exclude_caches", source.exclude_caches && source.is_remote()),
+        ("--exclude-larger-than", "/exclude_larger_than", filters.larger_than.is_some() && !is_folder),
+        ("--exclude-if-present", "/exclude_if_present", !filters.if_present.is_empty() && !is_folder),
+        ("--ignore-file-name", "/ignore_file_name", filters.ignore_file_name.is_some() && !is_folder),
         ("--one-file-system", "/one_file_system", source.one_file_system && source.is_remote()),
         ("--expect-every", "/path", source.expect_every_s.is_some() && (source.is_dumped() || source.has_images())),
     ];

@@ -124,6 +124,7 @@ fn differences(kept: &State, other: &State) -> Vec<Text> {
                 s.copies,
                 s.excludes,
                 s.exclude_caches,
+                s.filters,
                 s.one_file_system,
                 s.nodes,
                 s.reading,

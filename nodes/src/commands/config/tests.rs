@@ -148,7 +148,12 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "source",
         "path priority copies targets=target excludes=exclude exclude_caches one_file_system nodes=node write_only \
          continuous drills=auto-drill expect_every_s=expect-every",
-        "id added_ms grounds last_entries reading drill mirrors fed_ms taken_ms",
+        "id added_ms grounds last_entries reading drill mirrors fed_ms taken_ms filters",
+    );
+    has_fields::<zoneward_model::sources::exclude_filters::ExcludeFilters>(
+        "source",
+        "larger_than=exclude-larger-than if_present=exclude-if-present ignore_file_name",
+        "",
     );
     has_fields::<consistency::ReadOptions>(
         "source",

@@ -72,9 +72,13 @@ pub(super) fn report_dropped(state: &State, change: &ChangedSource) {
     for (_, text) in old.reading.commands().filter(|old| !new.reading.commands().any(|new| new == *old)) {
         tell(t!("note: {path}: this command no longer runs: {}", one_line(text)));
     }
-    let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
+    let gone = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str);
+    let (negated, gone): (Vec<&str>, Vec<&str>) = gone.partition(|pattern| pattern.starts_with('!'));
     if !gone.is_empty() {
         tell(t!("note: {path}: no longer excluded: {}", one_line(&gone.join(", "))));
+    }
+    if !negated.is_empty() {
+        tell(t!("note: {path}: these exceptions no longer apply: {}", one_line(&negated.join(", "))));
     }
 }
 

@@ -8,13 +8,16 @@ use zoneward_base::message::Text;
 use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::{
-    AddSource, ChangeSource, IfKnown, PatternChange, ReadChange, SharedPath, SourceReaders, SourceSettings,
+    AddSource, ChangeSource, FilterChange, IfKnown, PatternChange, ReadChange, SharedPath, SourceReaders,
+    SourceSettings,
 };
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::input_file;
 use zoneward_zone::Zone;
 
 use super::find_source;
+use zoneward_sectors::scan::glob::lists::parse_exclude_list;
+
 use crate::cli::{RuleArgs, SourceArgs};
 use crate::commands::node_by_name;
 use crate::commands::storage::target_place::read_credentials;
@@ -90,6 +93,11 @@ pub(crate) fn settings(zone: &Zone, a: &SourceArgs) -> Result<SourceSettings, Fa
             patterns(&rules)
         },
         exclude_caches: a.rules.exclude_caches,
+        filters: FilterChange {
+            larger_than: a.rules.exclude_larger_than.map(|limit| limit.0),
+            if_present: replacement(&a.rules.exclude_if_present),
+            ignore_file_name: a.rules.ignore_file_name.clone().map(|name| Some(name).filter(|name| !name.is_empty())),
+        },
         one_file_system: a.rules.one_file_system,
         write_only: (a.write_only || a.zone_readable).then_some(a.write_only),
         continuous: a.continuous,
@@ -128,17 +136,21 @@ pub(crate) fn with_pattern_files(a: &RuleArgs) -> Result<RuleArgs, Failure> {
         };
         let bytes = input_file::read(path, PATTERN_FILE_LEN_MAX).map_err(|e| fail(Text::of(&e)))?;
         let text = zoneward_sectors::text::decode(&bytes).map_err(|e| fail(Text::of(e)))?;
-        all.exclude.extend(zoneward_sectors::scan::glob::parse_patterns_file(&text).map_err(|e| fail(Text::of(&e)))?);
+        all.exclude
+            .extend(parse_exclude_list(&text, &|name| std::env::var(name).ok()).map_err(|e| fail(Text::of(&e)))?);
     }
     Ok(all)
 }
 
 pub(crate) fn patterns(a: &RuleArgs) -> PatternChange {
-    // An empty pattern stands for none.
-    let given = |patterns: &[String]| patterns.iter().filter(|p| !p.is_empty()).cloned().collect();
     PatternChange {
-        replace: (!a.exclude.is_empty()).then(|| given(&a.exclude)),
-        add: given(&a.also_exclude),
+        replace: replacement(&a.exclude),
+        add: replacement(&a.also_exclude).unwrap_or_default(),
         remove: a.no_exclude.clone(),
     }
+}
+
+/// The list that a repeatable option gives, if it was used. An empty value stands for none.
+fn replacement(values: &[String]) -> Option<Vec<String>> {
+    (!values.is_empty()).then(|| values.iter().filter(|value| !value.is_empty()).cloned().collect())
 }

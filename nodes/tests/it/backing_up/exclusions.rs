@@ -15,7 +15,7 @@ fn a_malformed_pattern_is_refused_and_changes_no_setting() {
     let b = Bench::with_zone();
     b.write("src/f", "f");
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
-    for slip in ["[old", "!keep", "~/x", "a//b", "../x"] {
+    for slip in ["[old", "![old", "~/x", "a//b", "../x"] {
         for args in [
             &["source", "set", "src", "--exclude", slip][..],
             &["source", "set", "src", "--also-exclude", slip],

@@ -351,3 +351,28 @@ fn the_first_backup_after_an_upgrade_records_the_forms_of_files_without_events()
     assert_eq!((first.counts.again, changes(&first), missed(&first)), (1, 0, None));
     assert_eq!(watched.back_up(false).counts.again, 0);
 }
+
+#[test]
+fn a_backup_by_events_follows_markers_ignore_files_and_sizes() {
+    let b = Bench::new();
+    for name in ["src/p/deep/a.o", "src/p/deep/f", "src/q/deep/f", "src/log"] {
+        b.write(name, "old");
+    }
+    let filters = ["src", "--exclude-if-present", ".no", "--ignore-file-name", ".ignore", "--exclude-larger-than", "9"];
+    let mut w = Watched::new(&b, &filters);
+    w.back_up(false);
+    let mut files_after = |change: &dyn Fn()| {
+        change();
+        let stored = w.back_up(true);
+        assert_eq!(missed(&stored), None);
+        assert_eq!(changes(&w.run(true).unwrap()), 0);
+        stored.counts.files
+    };
+    assert_eq!(files_after(&|| b.write("src/p/.ignore", "*.o")), 4);
+    assert_eq!(files_after(&|| b.write("src/p/.ignore", "deep")), 3);
+    assert_eq!(files_after(&|| b.write("src/q/.no", "")), 3);
+    assert_eq!(files_after(&|| b.write("src/log", "a longer line")), 2);
+    assert_eq!(files_after(&|| b.write("src/p/.ignore", "")), 4);
+    assert_eq!(files_after(&|| fs::remove_file(b.path("src/q/.no")).unwrap()), 4);
+    assert_eq!(files_after(&|| b.write("src/q/deep/new", "new")), 5);
+}

@@ -553,3 +553,14 @@ fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     exits(0, c.env("ZONEWARD_USER_PASSPHRASE", "a phrase of bob"));
     assert_eq!(fs::read(b.path("bob-there/diary")).unwrap(), b"of bob alone");
 }
+
+#[test]
+fn exclude_filters_move_to_another_zone_with_their_source() {
+    let two = Two::new(fill);
+    two.b.expect(0, &["source", "set", "src", "--exclude-if-present", ".nobackup", "--also-exclude", "!a.tmp"]);
+    two.export();
+    two.there(0, &["user", "import", "export", "--grant", "--at", &two.at("new")]);
+    let source = &two.json(&["source", "ls"])["sources"][0];
+    assert_eq!(source["exclude_if_present"][0], ".nobackup");
+    assert_eq!(source["excludes"][1], "!a.tmp");
+}

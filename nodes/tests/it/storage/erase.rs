@@ -359,3 +359,32 @@ fn erasing_a_name_that_is_not_text_excludes_no_other() {
     assert_eq!(b.json(&["backup"])["sources"][0]["files"], 2);
     assert_eq!(markers::places(|args| b.run(args), &[&b.path("target")], &[&b.path("zone")]), [""; 0]);
 }
+
+#[test]
+fn an_erased_path_stays_excluded_until_its_pattern_is_removed_by_name() {
+    let b = Bench::with_zone();
+    b.write("src/letter", "letter");
+    b.write("src/secret", CONTENT);
+    let secret = b.arg("src/secret");
+    b.expect(0, &["backup", "src", "--exclude", &secret, "--exclude", "!secret"]);
+    b.expect(0, &["erase", "src/secret", "--apply"]);
+    b.says(4, &["source", "set", "src", "--no-exclude", &secret], "is being erased");
+    b.expect(0, &["erase", "src/secret", "--apply", "--now"]);
+
+    b.write("src/.ignore", "!secret");
+    b.write("zone.toml", "[[source]]\npath = 'src'\nexclude = ['*.o']\n");
+    for change in [
+        &["source", "ls"][..],
+        &["source", "set", "src", "--also-exclude", "!s*"],
+        &["source", "set", "src", "--exclude", ""],
+        &["source", "set", "src", "--ignore-file-name", ".ignore"],
+        &["config", "apply", "zone.toml"],
+    ] {
+        b.expect(0, change);
+        b.expect(0, &["backup"]);
+        b.expect(1, &["cat", "latest", &secret]);
+    }
+    b.says(0, &["source", "set", "src", "--exclude", "*.o"], "stays excluded, because it was erased");
+    b.expect(0, &["backup", "src", "--no-exclude", &secret]);
+    b.says(0, &["cat", "latest", &secret], CONTENT);
+}

@@ -155,6 +155,18 @@ a_recovery_kit_on_the_share_is_left_out() {
     not grep print listed
 }
 
+the_log_of_an_excluded_database_on_the_share_is_left_out() {
+    printf '\x37\x7f\x06\x82 pages' >"$files/app.db-wal"
+    echo 'dear diary' >"$files/travel-journal"
+    settle
+    share
+    zoneward source set "$source" --exclude app.db --exclude travel
+    zoneward backup
+    zoneward ls latest >listed
+    grep travel-journal listed
+    not grep app.db listed
+}
+
 a_server_with_few_credits_gives_all_files() {
     for n in {1..60}; do noise $((n * 99)) >"$files/$n"; done
     for size in 65536 65537 1200000; do noise $size >"$files/size-$size"; done

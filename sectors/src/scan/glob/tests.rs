@@ -151,17 +151,24 @@ fn hostile_names_and_patterns_cost_little() {
 }
 
 #[test]
-fn a_patterns_file_is_read_and_its_errors_name_the_line() {
-    let text = "\u{feff}# caches\r\n\r\n  *.tmp \t\r\n/home/ann/a b\n   # indented\n\\#x\ny";
-    assert_eq!(parse_patterns_file(text).unwrap(), ["*.tmp", "/home/ann/a b", "\\#x", "y"]);
-    assert!(fits("\\#x", b"#x"));
-    assert_eq!(parse_patterns_file(""), Ok(vec![]));
-    let e = parse_patterns_file("# one\n\n*.tmp\n  !keep\n").unwrap_err();
-    assert_eq!((e.line, e.pattern.as_str(), e.problem), (Some(4), "!keep", PatternProblem::Negation));
-    let text = e.to_string();
-    assert!(text.starts_with("line 4: the pattern \"!keep\" begins with !"), "{text}");
-    let e = parse_patterns_file(&"x\n".repeat(PATTERNS_MAX + 1)).unwrap_err();
-    assert_eq!((e.line, e.problem), (Some(PATTERNS_MAX + 1), PatternProblem::TooMany));
+fn a_negated_pattern_cancels_earlier_ones_for_all_below_it() {
+    // restic 0.14 gives the same results.
+    for (patterns, inside, is_excluded) in [
+        (&["*.log", "!keep.log"][..], "keep.log", false),
+        (&["!keep.log", "*.log"], "keep.log", true),
+        (&["*.log", "!keep"], "keep/x.log", false),
+        (&["*.log", "!keep"], "y.log", true),
+        (&["/s/**/*", "!/s/Docs", "*.o"], "Docs/sub/a", false),
+        (&["/s/**/*", "!/s/Docs", "*.o"], "Docs/b.o", true),
+        (&["/s/**/*", "!/s/Docs", "*.o"], "junk", true),
+        (&["Caf\u{e9}", "!Cafe\u{301}"], "Caf\u{e9}", false),
+        (&["\\!a", "$HOME"], "!a", true),
+        (&["\\!a", "$HOME"], "$HOME", true),
+    ] {
+        let set = Excludes::with_negation(&Vec::from_iter(patterns.iter().map(ToString::to_string))).unwrap();
+        let path = format!("/s/{inside}");
+        assert_eq!(set.matches(inside.as_bytes(), path.as_bytes(), false), is_excluded, "{patterns:?} {inside}");
+    }
 }
 
 #[test]

@@ -69,12 +69,11 @@ impl ScannedEntry {
 
     /// Whether a file with a log's name may be one. Ordinary files have such names too, and no database holds their
     /// content.
-    fn may_be_log(&self) -> bool {
-        let mut head = [0; 4];
+    pub fn may_be_log(&self) -> bool {
+        let mut head = [0; 8];
         let read = self.open().and_then(|file| fsx::read_full_at(&file, &mut head, 0));
         let Ok(len) = read else { return true };
-        // A finished log is empty, or begins with zeros.
-        len == 0 || head[0] == 0 || database_files::begins_log(&head)
+        database_files::is_log(&head[..len])
     }
 
     /// Marks a database as in use when the log beside it holds changes.

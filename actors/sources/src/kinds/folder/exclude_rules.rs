@@ -1,4 +1,5 @@
-//! The rules that exclude paths from a source: its patterns, Zoneward's own files, and stricter sources inside it.
+//! The rules that exclude paths from a source: its patterns and filters, Zoneward's own files, and stricter sources
+//! inside it.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -8,12 +9,14 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use zoneward_base::message::Text;
 use zoneward_model::records::{Source, SourceMounts};
+use zoneward_model::sources::exclude_filters::ExcludeFilters;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::scan::diff::DiffCounts;
 use zoneward_sectors::scan::glob::{Excludes, PatternError, PatternProblem};
 use zoneward_sectors::scan::state_dirs;
 use zoneward_sectors::scan::walk::{
-    ExcludeFilter, NameSpill, PathSelection, ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions,
+    ExcludeFilter, LOOK_AT, NameSpill, PathSelection, ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions,
+    database_of,
 };
 use zoneward_sectors::tree::entry::{EntryKind, is_at_or_below};
 use zoneward_zone::Zone;
@@ -24,6 +27,7 @@ use zoneward_zone::mounts::probe::{is_read, silent_in};
 
 use super::pattern_sizes::ExcludeMeter;
 use super::unknown_paths::UnknownPath;
+use crate::excludes::filters::FilterMatcher;
 use crate::excludes::own::{self, is_own, only_looks_so};
 use crate::excludes::restricted::{self, RestrictedPaths};
 use crate::excludes::{fits, left_out, patterns_of};
@@ -35,6 +39,7 @@ pub(super) type ScanObserver = Arc<dyn Fn(&WalkItem) + Send + Sync>;
 #[derive(Clone)]
 pub struct FolderRules {
     patterns: Arc<Excludes>,
+    filters: ExcludeFilters,
     /// The source's own path: patterns are written for it.
     top: Vec<u8>,
     /// The path of the scanned folder in its source, if the source has several.
@@ -86,7 +91,8 @@ pub(super) fn all_left_out(source: &Source, path: &[u8]) -> ZoneError {
         let one = Excludes::new(std::slice::from_ref(*pattern));
         one.is_ok_and(|one| [true, false].iter().any(|is_dir| fits(&one, &source.path, path, *is_dir)))
     };
-    let pattern = source.excludes.iter().find(is_cause).cloned().unwrap_or_default();
+    // A marker or an ignore file is stored itself, so only the size limit can leave nothing too.
+    let pattern = source.excludes.iter().rfind(is_cause).map_or("--exclude-larger-than", String::as_str).to_owned();
     let error = PatternError { line: None, pattern, problem: PatternProblem::Everything };
     ZoneError::Pattern { path: source_path(source), source: error }
 }
@@ -106,6 +112,7 @@ impl FolderRules {
         let home = real(home).strip_prefix(&place).ok().map(|home| home.as_os_str().as_bytes().to_vec());
         Ok(Self {
             patterns: Arc::new(patterns_of(source)?),
+            filters: (*source.filters).clone(),
             top: source.path.clone(),
             within: Vec::new(),
             kits: Arc::new(inside.map(|kit| kit.as_os_str().as_bytes().to_vec()).collect()),
@@ -192,12 +199,15 @@ impl FolderRules {
     pub(crate) fn walk(&self, root: &Path, live: bool, threads: usize) -> Result<WatchedWalk, ZoneError> {
         let rules = self.clone();
         let top = root.to_owned();
+        let filters = Arc::new(FilterMatcher::new(&self.filters, root));
+        let rule_files = filters.clone();
         let out: ExcludeFilter = Arc::new(move |path: &[u8], is_dir| {
             let is_ours = rules.is_ours(path, is_dir) && !(is_dir && only_looks_so(&top, path));
             is_ours
                 || rules.is_lost(path)
                 || restricted::is_among(&rules.restricted, path)
                 || rules.excludes(path, is_dir)
+                || rule_files.is_ignored(path, is_dir)
         });
         let one_file_system = self.one_file_system;
         let skip_caches = self.caches;
@@ -207,7 +217,7 @@ impl FolderRules {
         let options = WalkOptions { threads, one_file_system, excludes, skip_caches, silent, databases };
         let walk = Walk::start_in(root, options, Some(self.spill.clone()), self.only.clone())
             .map_err(|e| ZoneError::Source { path: root.to_owned(), source: std::io::Error::other(e) })?;
-        Ok(WatchedWalk { walk, rules: self.clone() })
+        Ok(WatchedWalk { walk, rules: self.clone(), filters })
     }
 
     /// The rules for a folder that is stored at this path of its source.
@@ -248,6 +258,7 @@ fn is_recovery_kit(seen: &ScannedEntry) -> bool {
 pub struct WatchedWalk {
     walk: Walk,
     rules: FolderRules,
+    filters: Arc<FilterMatcher>,
 }
 
 impl Iterator for WatchedWalk {
@@ -263,6 +274,18 @@ impl Iterator for WatchedWalk {
 }
 
 impl WatchedWalk {
+    /// Applies the rules that need more than a path. SQLite's logs share the fate of their database, whatever their own
+    /// size: they hold its content, and it is incomplete without them.
+    fn excludes_file(&self, seen: &ScannedEntry) -> bool {
+        if seen.meta.kind != EntryKind::File || seen.path.is_empty() {
+            return false;
+        }
+        let is_too_large = self.filters.is_over_limit(seen.meta.size);
+        let Some(database) = database_of(&seen.path) else { return is_too_large };
+        let is_database_excluded = self.rules.excludes(database, false) || self.filters.excludes(database, false);
+        if is_database_excluded != is_too_large && seen.may_be_log() { is_database_excluded } else { is_too_large }
+    }
+
     fn sort_next(&mut self) -> Option<WalkItem> {
         let path = loop {
             match self.walk.next()? {
@@ -271,6 +294,11 @@ impl WatchedWalk {
                 WalkItem::Skipped { path, why: SkipReason::Excluded } => break path,
                 WalkItem::Entry(seen) if is_recovery_kit(&seen) => {
                     return Some(WalkItem::Skipped { path: seen.path, why: SkipReason::Own });
+                }
+                WalkItem::Entry(seen) if self.excludes_file(&seen) => break seen.path,
+                WalkItem::Entry(seen) if let Some(why) = self.filters.problem_of(&seen.path) => {
+                    let error = std::io::Error::other(why);
+                    return Some(WalkItem::Problem { path: seen.path, what: LOOK_AT, error, vanished: false });
                 }
                 found => return Some(found),
             }

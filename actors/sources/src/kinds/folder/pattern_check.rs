@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_sectors::scan::glob::Excludes;
+use zoneward_sectors::scan::glob::{Excludes, without_negation};
 use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkItem, WalkOptions};
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::mounts::probe::silent_in;
@@ -13,13 +13,15 @@ use zoneward_zone::mounts::probe::silent_in;
 const LOOKED_MAX: usize = 200_000;
 
 fn rule(pattern: &str) -> Option<Excludes> {
-    Excludes::new(&[pattern.to_owned()]).ok()
+    let literal_start = if pattern.starts_with('!') { "\\" } else { "" };
+    Excludes::new(&[format!("{literal_start}{pattern}")]).ok()
 }
 
 /// The patterns that match nothing in the source that has this path and is at `live`. After a partial scan, only those
 /// that cannot match there.
 pub fn unfit(top: &[u8], live: &Path, patterns: &[String], threads: usize, stop: &AtomicBool) -> Vec<String> {
-    let mut left: Vec<(&String, Excludes)> = patterns.iter().filter_map(|p| Some((p, rule(p)?))).collect();
+    let mut left: Vec<(&String, Excludes)> =
+        patterns.iter().filter_map(|p| Some((p, rule(without_negation(p))?))).collect();
     if left.is_empty() {
         return Vec::new();
     }
@@ -62,7 +64,7 @@ pub fn unfit(top: &[u8], live: &Path, patterns: &[String], threads: usize, stop:
 
 /// Whether a pattern that begins at the root of the file system can match nothing in a source of this path.
 pub fn leads_past(pattern: &str, top: &[u8]) -> bool {
-    let Some(body) = pattern.strip_prefix('/') else { return false };
+    let Some(body) = without_negation(pattern).strip_prefix('/') else { return false };
     let mut names = top.split(|b| *b == b'/').filter(|name| !name.is_empty());
     for part in body.trim_end_matches('/').split('/') {
         let Some(name) = names.next() else { return false };

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use zoneward_base::message::Text;
-use zoneward_sectors::scan::walk::{ExcludeFilter, LOOK_AT, ScannedEntry, SkipReason, WalkItem};
+use zoneward_sectors::scan::database;
+use zoneward_sectors::scan::walk::{ExcludeFilter, LOOK_AT, ScannedEntry, SkipReason, WalkItem, database_of};
 use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp};
 use zoneward_targets::remote::{ItemKind, RemoteFault, RemoteItem, RemoteTime};
 use zoneward_zone::home::kits;
@@ -117,10 +118,19 @@ impl RemoteWalk {
         // The stored length of a drive's file can differ from the listed one, which its inode number keeps.
         let ino = if self.line.is_drive { size + 1 } else { 1 };
         let meta = Meta { kind, mode, uid, gid, mtime, ctime, ino, nlink: 1, size, rdev: (0, 0) };
-        if kind == EntryKind::File && kits::may_be_copy(&path, size) {
+        let may_be_kit = kits::may_be_copy(&path, size);
+        let has_excluded_database = database_of(&path).is_some_and(|database| (self.excludes)(database, false));
+        if kind == EntryKind::File && (may_be_kit || has_excluded_database) {
             match self.line.wait(&self.line.read_head(remote_path.clone(), meta)) {
-                Ok(head) if kits::is_head_of_kit(&head) => {
+                Ok(head) if may_be_kit && kits::is_head_of_kit(&head) => {
                     return (WalkItem::Skipped { path, why: SkipReason::Own }, None);
+                }
+                Ok(head) if has_excluded_database && database::is_log(&head) => {
+                    return (WalkItem::Skipped { path, why: SkipReason::Excluded }, None);
+                }
+                // A log in use changes all the time, and must not be fetched later.
+                Err(RemoteFault::Denied | RemoteFault::Changed | RemoteFault::Gone) if has_excluded_database => {
+                    return (WalkItem::Skipped { path, why: SkipReason::Excluded }, None);
                 }
                 // Fetching it fails in the same way, and reports that.
                 Ok(_) | Err(RemoteFault::Gone | RemoteFault::Denied | RemoteFault::Silent(_)) => {}

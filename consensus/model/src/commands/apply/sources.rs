@@ -63,6 +63,9 @@ fn check(change: &StateChange<'_>, source: &Source) -> ApplyResult {
     if change.state.is_being_erased(source.id) {
         return Err(Refusal::State("the source"));
     }
+    if !source.filters.is_empty() {
+        super::retention::versions::check_level(change.state)?;
+    }
     reading_ok(source, &source.reading)?;
     users::check_source(change, source)?;
     if let Some(old) = change.state.sources.get(&source.id) {

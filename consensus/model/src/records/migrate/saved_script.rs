@@ -1,7 +1,7 @@
 //! Keeps saved copies of the `rescue.py` of 0.5.0 reading new backups correctly.
 //!
-//! A source leaves out a stricter source inside it. That script does not know this rule. If the outer source has
-//! exclusions and none of them explains the gap, it takes the inner folder for deleted. But it takes nothing for
+//! A source leaves out a stricter source inside it, and what its exclude filters select. That script knows neither rule.
+//! If a source has exclusions and none of them explains a gap, it takes the path for deleted. But it takes nothing for
 //! deleted in a source with an invalid pattern. So an exported document gives each such source an empty pattern, and
 //! reading the document removes it again.
 
@@ -23,7 +23,7 @@ pub(crate) fn sources_to_mark(state: &State) -> BTreeSet<SourceId> {
 
 pub(crate) fn marked<'a>(source: &'a Source, to_mark: &BTreeSet<SourceId>) -> Cow<'a, Source> {
     let mut source = Cow::Borrowed(source);
-    if to_mark.contains(&source.id) {
+    if to_mark.contains(&source.id) || !source.filters.is_empty() {
         source.to_mut().excludes.push(String::new());
     }
     source

@@ -17,8 +17,8 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::paths::source_paths::targets_met;
 use zoneward_ops::sources::consent::{self, AllowRequest};
 use zoneward_ops::sources::{
-    self, AddSource, ChangeSource, ChangedSource, IfKnown, MoveFolder, PatternChange, ReadChange, SharedPath,
-    SourceNote, SourceReaders, SourceSettings,
+    self, AddSource, ChangeSource, ChangedSource, FilterChange, IfKnown, MoveFolder, PatternChange, ReadChange,
+    SharedPath, SourceNote, SourceReaders, SourceSettings,
 };
 use zoneward_ops::{Caller, OpContext, OpOutcome};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
@@ -63,6 +63,15 @@ pub struct NewSource {
     pub excludes: Vec<String>,
     #[serde(default)]
     pub exclude_caches: bool,
+    /// Files with more bytes are excluded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclude_larger_than: Option<u64>,
+    /// Marker files, as `NAME` or `NAME:HEADER`. The content of a folder that holds one is excluded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude_if_present: Vec<String>,
+    /// Files of this name in the source have more patterns, like a `.gitignore`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ignore_file_name: Option<String>,
     #[serde(default)]
     pub one_file_system: bool,
     /// A daemon records each change. Only for folders, PostgreSQL and MariaDB.
@@ -95,6 +104,16 @@ pub struct SourcePatch {
     pub excludes: Option<Vec<String>>,
     #[serde(default)]
     pub exclude_caches: Option<bool>,
+    /// `null`: no limit.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = Option<u64>)]
+    pub exclude_larger_than: Option<Option<u64>>,
+    #[serde(default)]
+    pub exclude_if_present: Option<Vec<String>>,
+    /// `null`: no ignore files.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = Option<String>)]
+    pub ignore_file_name: Option<Option<String>>,
     #[serde(default)]
     pub one_file_system: Option<bool>,
     #[serde(default)]
@@ -123,6 +142,11 @@ pub async fn add(api: &web::Data<Api>, by: Caller, id: SourceId, new: NewSource)
         targets: new.targets.as_deref().map(target_ids).transpose()?,
         patterns: patterns(Some(new.excludes))?,
         exclude_caches: Some(new.exclude_caches),
+        filters: FilterChange {
+            larger_than: Some(new.exclude_larger_than),
+            if_present: Some(new.exclude_if_present),
+            ignore_file_name: Some(new.ignore_file_name),
+        },
         one_file_system: Some(new.one_file_system),
         continuous: Some(new.continuous),
         auto_drill: new.auto_drill,
@@ -194,6 +218,11 @@ pub async fn change(
         targets: body.targets.as_deref().map(target_ids).transpose()?,
         patterns: patterns(body.excludes)?,
         exclude_caches: body.exclude_caches,
+        filters: FilterChange {
+            larger_than: body.exclude_larger_than,
+            if_present: body.exclude_if_present,
+            ignore_file_name: body.ignore_file_name,
+        },
         one_file_system: body.one_file_system,
         continuous: body.continuous,
         auto_drill: body.auto_drill,

@@ -54,6 +54,12 @@ pub struct SourceView {
     pub targets: Vec<String>,
     pub excludes: Vec<String>,
     pub exclude_caches: bool,
+    /// Files with more bytes are excluded.
+    pub exclude_larger_than: Option<u64>,
+    /// Marker files, as `NAME` or `NAME:HEADER`. The content of a folder that holds one is excluded.
+    pub exclude_if_present: Vec<String>,
+    /// Files of this name in the source have more patterns, like a `.gitignore`.
+    pub ignore_file_name: Option<String>,
     pub one_file_system: bool,
     /// A daemon records each change.
     pub continuous: bool,
@@ -143,6 +149,9 @@ impl SourceView {
             targets: s.targets.iter().map(ToString::to_string).collect(),
             excludes: s.excludes.clone(),
             exclude_caches: s.exclude_caches,
+            exclude_larger_than: s.filters.larger_than,
+            exclude_if_present: s.filters.if_present.clone(),
+            ignore_file_name: s.filters.ignore_file_name.clone(),
             one_file_system: s.one_file_system,
             continuous: s.continuous,
             coverage: CoverageView::of(state, api.node.id(), s, &api.node.followed()),

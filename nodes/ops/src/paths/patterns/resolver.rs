@@ -8,16 +8,13 @@ use std::path::{Path, PathBuf};
 
 use zoneward_base::message::Text;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::scan::glob::Excludes;
+use zoneward_sectors::scan::glob::{Excludes, SPECIAL};
 use zoneward_sources::kinds::folder::pattern_check::{leads_past, unfit};
 use zoneward_sources::link::follow;
 use zoneward_zone::errors::ZoneError;
 
 use super::{LinkResolver, PatternRefusal};
 use crate::text::escape::one_line;
-
-/// Glob metacharacters.
-const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 
 pub struct PatternResolver {
     /// Its own path, and the resolver for it.
@@ -56,16 +53,19 @@ impl PatternResolver {
 
     /// Checks patterns, and resolves them against the source.
     pub fn take(&mut self, given: &[String]) -> Result<Vec<String>, PatternRefusal> {
-        Excludes::new(given)?;
+        Excludes::with_negation(given)?;
         let led = given.iter().map(|p| self.led(p)).collect::<Result<Vec<_>, _>>()?;
         // Folder names were inserted, which may contain anything.
-        Excludes::new(&led)?;
+        Excludes::with_negation(&led)?;
         self.taken.extend(given.iter().cloned().zip(led.iter().cloned()));
         Ok(led)
     }
 
     /// A pattern as the source stores it: by its own path, wherever a link leads.
     pub fn led(&mut self, pattern: &str) -> Result<String, ZoneError> {
+        if let Some(absolute) = pattern.strip_prefix('!').filter(|rest| rest.starts_with('/')) {
+            return Ok(format!("!{}", self.led(absolute)?));
+        }
         let led = self.links.led(pattern)?;
         match &mut self.place {
             Some((at, links)) if *at != self.top => {
@@ -79,7 +79,7 @@ impl PatternResolver {
     /// A relative pattern that leads from the current directory into the source through a link.
     #[allow(clippy::wrong_self_convention, reason = "no conversion: the pattern is read from the current folder")]
     pub fn from_here(&mut self, pattern: &str) -> Option<String> {
-        if pattern.starts_with('/') || !pattern.trim_end_matches('/').contains('/') {
+        if pattern.starts_with(['/', '!']) || !pattern.trim_end_matches('/').contains('/') {
             return None;
         }
         let typed = format!("{}/{pattern}", escaped(self.here.as_ref()?)?);
@@ -122,6 +122,9 @@ impl PatternResolver {
 
     /// The pattern that a person may have meant.
     fn right(&self, typed: &str, led: &str, place: &Path) -> Option<String> {
+        if let Some(led) = led.strip_prefix('!') {
+            return self.right(typed.strip_prefix('!')?, led, place).map(|right| format!("!{right}"));
+        }
         let top = escaped(&self.top)?;
         let plain = !typed.contains(SPECIAL);
         // The entry itself, if it exists in the source: the typed pattern reached it through a link inside.
@@ -160,8 +163,7 @@ fn put(all: &mut [String], old: &str, new: &str) {
 
 /// A path as a pattern that matches only it.
 fn escaped(path: &Path) -> Option<String> {
-    let text = path.to_str()?.trim_end_matches('/');
-    Some(text.chars().flat_map(|c| SPECIAL.contains(&c).then_some('\\').into_iter().chain([c])).collect())
+    Some(super::escaped(path.to_str()?.trim_end_matches('/')))
 }
 
 /// A pattern that leads into the folder `from`, as one that leads into `to`.
@@ -212,7 +214,7 @@ mod tests {
     #[test]
     fn a_slip_is_refused_by_name() {
         let take = |patterns: &[String]| PatternResolver::of(b"/s", &[ME], ME).take(patterns);
-        for (pattern, what) in [("[old", "]"), ("!keep", "!"), ("~/x", "~"), ("", "empty")] {
+        for (pattern, what) in [("[old", "]"), ("!", "empty"), ("~/x", "~"), ("", "empty")] {
             let PatternRefusal::Slip(e) = take(&["*.tmp".into(), pattern.into()]).unwrap_err() else {
                 panic!("{pattern}")
             };

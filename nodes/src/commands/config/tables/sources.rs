@@ -33,7 +33,7 @@ use crate::cli::SourceArgs;
 use crate::commands::config::file::{ConfigEntry, at_key, mistake, variable_in};
 use crate::commands::config::keys;
 use crate::commands::config::plan::ConfigSession;
-use crate::commands::config::record::{ConfigRecord, IfUnnamed, texts, time};
+use crate::commands::config::record::{ConfigRecord, IfUnnamed, size, texts, time};
 use crate::commands::source::{report_path, report_patterns, settings};
 
 pub static TABLE: ConfigTable = ConfigTable {
@@ -117,6 +117,9 @@ fn record(session: &ConfigSession, source: &Source) -> Result<ConfigRecord, Fail
         .optional("target", targets, vec!["all"])
         .optional("exclude", source.excludes.iter().map(String::as_str).collect(), usual_excludes)
         .optional("exclude-caches", source.exclude_caches, false)
+        .optional("exclude-larger-than", source.filters.larger_than.map_or("none".into(), size), "none".into())
+        .optional("exclude-if-present", source.filters.if_present.clone(), Vec::new())
+        .text("ignore-file-name", source.filters.ignore_file_name.as_ref())
         .optional("one-file-system", source.one_file_system, false)
         .optional("write-only", source.write_only, false)
         .optional("continuous", source.continuous, false)
@@ -239,6 +242,9 @@ fn changes(
     }
     if entry.has("exclude") {
         settings.patterns.replace.get_or_insert_default();
+    }
+    if entry.has("exclude-if-present") {
+        settings.filters.if_present.get_or_insert_default();
     }
     if entry.resets.contains(&"copies") {
         settings.copies = Some(None);

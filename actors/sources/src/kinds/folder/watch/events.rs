@@ -29,6 +29,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::{Mount, mount_of, mounts};
 
 use crate::ReadingDevice;
+use crate::excludes::filters::FilterMatcher;
 use crate::excludes::restricted::{self, RestrictedPaths};
 use crate::excludes::{left_out, own};
 use crate::link::follow;
@@ -94,9 +95,15 @@ impl WatchScope {
         // The scan reports a link that cannot be followed.
         let live = follow(&place).map_or_else(|_| place.clone(), |led| led.path);
         let restricted = restricted::paths_in(ReadingDevice::of(zone), source, &live)?;
-        let Source { id, path, excludes, exclude_caches, one_file_system, continuous, .. } = source.clone();
-        let source =
-            Source { excludes, exclude_caches, one_file_system, continuous, ..Source::new(id, path, Vec::new()) };
+        let Source { id, path, excludes, exclude_caches, filters, one_file_system, continuous, .. } = source.clone();
+        let source = Source {
+            excludes,
+            exclude_caches,
+            filters,
+            one_file_system,
+            continuous,
+            ..Source::new(id, path, Vec::new())
+        };
         Ok(Self { place, source, stores: own::stores(zone), restricted })
     }
 }
@@ -253,6 +260,9 @@ impl FileEvents {
             }
             return (what.contains(WatchFlags::ATTRIB) && self.is_denied_below(dir)).then(|| dir.to_vec());
         }
+        if role == Role::Folder && self.aim.source.filters.rule_files().any(|file| file.as_bytes() == name) {
+            return Some(dir.to_vec());
+        }
         match (mark_of(name), role) {
             (Some(SkipReason::Cache), _) if self.aim.source.exclude_caches => return Some(dir.to_vec()),
             (Some(SkipReason::Own), _) if is_renamed => return Some(dir.to_vec()),
@@ -347,6 +357,7 @@ impl FileEvents {
             |m: &Mount| Some((m.point.strip_prefix(&self.root).ok()?.as_os_str().as_bytes().to_vec(), m.clone()));
         // The old list does not know a mount that came along with a moved folder.
         let mounted: HashMap<Vec<u8>, Mount> = mounts()?.iter().filter_map(inside).collect();
+        let filters = FilterMatcher::new(&self.aim.source.filters, &self.root);
         let mut todo = vec![top.to_vec()];
         let mut lacking = 0;
         while let Some(path) = todo.pop() {
@@ -356,6 +367,8 @@ impl FileEvents {
             match mounted.get(&path) {
                 _ if path.is_empty() => {}
                 _ if self.is_out(&path) => continue,
+                // A mount point may be a file, which patterns for folders do not exclude.
+                None if filters.is_ignored(&path, true) => continue,
                 Some(m) if m.is_made_up() || m.device == Path::new(OWN_MOUNTS) => continue,
                 Some(m) if m.may_hang() && self.aim.source.one_file_system => continue,
                 Some(m) if !m.reports_changes() => return Err(NoEventsReason::Silent(m.fs_type.clone())),
