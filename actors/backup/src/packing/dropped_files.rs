@@ -65,7 +65,7 @@ fn left_out(dropped: &DroppedFiles) -> Text {
         }
         DropReason::Skipped(SkipReason::Own) => "they are Zoneward's own files",
         DropReason::Skipped(SkipReason::Excluded | SkipReason::Socket | SkipReason::Database) => {
-            "they match an exclude pattern"
+            "they are now excluded"
         }
     };
     t!("stored files that are no longer backed up: {} ({paths}): {why:t}", dropped.files)

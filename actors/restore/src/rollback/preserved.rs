@@ -37,6 +37,8 @@ use crate::tree::{ancestors, below, join};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reason {
     Excluded,
+    /// Its size, a marker or an ignore file excludes it. Those can change without the user's consent.
+    Filtered,
     /// It cannot be read now, or the checkpoint could not read it.
     Unreadable,
     /// The checkpoint lacks it, and skipped paths whose names are unknown.
@@ -176,11 +178,17 @@ impl<'a> PreservedPathFinder<'a> {
             // No file has this name, so it tells whether the content of a folder was unread.
             let probe = if kind.is_dir() { join(inside, b"\0") } else { inside.to_vec() };
             let lacks = |other: &PathBuf| metadata_in(other, path).is_none();
-            if matches || is_skipped || was_ignored || filters.excludes(inside, kind.is_dir()) {
+            let may_have_shrunk = || kind.is_file() && scan.may_have_been_too_large(&at(&self.root, path));
+            if matches || is_skipped {
                 reason = reason.or(Some(Reason::Excluded));
+            } else if was_ignored || filters.excludes(inside, kind.is_dir()) {
+                reason = reason.or(Some(Reason::Filtered));
             } else if self.counts_unread && scan.is_named_unread(&probe) {
                 reason = Some(Reason::Unreadable);
-            } else if self.counts_unread && scan.has_unnamed_gaps() && self.other.as_ref().is_some_and(lacks) {
+            } else if self.counts_unread
+                && (scan.has_unnamed_gaps() || may_have_shrunk())
+                && self.other.as_ref().is_some_and(lacks)
+            {
                 reason = Some(Reason::Unknown);
             } else {
                 reason = None;
@@ -229,8 +237,17 @@ pub(super) fn before_swap(zone: &Zone, checkpoint: CheckpointId, swap: &mut Swap
         }
         let Some(path) = spare(swap, path, &staged, &mut warnings) else { continue };
         let is_empty_folder = || std::fs::read_dir(at(&staged, &path)).is_ok_and(|mut names| names.next().is_none());
-        if reason == Reason::Unreadable && metadata_in(&staged, &path).is_some() && !is_empty_folder() {
-            let path = at(&place, &path);
+        if metadata_in(&staged, &path).is_none() || is_empty_folder() {
+            continue;
+        }
+        let path = at(&place, &path);
+        if reason == Reason::Filtered {
+            warnings.push(t!(
+                "{} was not rolled back, because its size, a marker file or an ignore file now excludes it. To replace \
+                 it, use restore --in-place",
+                path.display()
+            ));
+        } else if reason == Reason::Unreadable {
             warnings.push(t!("{} was not rolled back, because it cannot be read or its backup failed", path.display()));
         }
     }

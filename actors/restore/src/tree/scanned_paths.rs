@@ -4,6 +4,9 @@
 //! Catalogs do not record the reason. This file infers it from the source's current patterns and the warnings of its
 //! checkpoints, and finds when each path was last seen. Where those are inconclusive, the path counts as not scanned.
 
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
 use zoneward_model::records::migrate::text_fields::UnreadPaths;
 use zoneward_model::records::{Checkpoint, Source, State, Task, TaskState};
 use zoneward_model::sources::exclude_filters::ExcludeFilters;
@@ -153,6 +156,14 @@ impl ScanRecord {
     /// Whether the last scan skipped paths whose names are unknown.
     pub fn has_unnamed_gaps(&self) -> bool {
         self.unknown || self.last.unread.is_incomplete
+    }
+
+    /// Whether the last scan may have skipped this file for its size, whatever that is now.
+    pub fn may_have_been_too_large(&self, file: &Path) -> bool {
+        let scanned = UNIX_EPOCH + Duration::from_millis(self.last.at.0);
+        let is_newer =
+            || file.symlink_metadata().and_then(|meta| meta.created()).is_ok_and(|created| created > scanned);
+        self.has_filtered && self.filters.larger_than.is_some() && !is_newer()
     }
 
     /// Whether a path may be one that the last scan could not read.

@@ -181,7 +181,13 @@ fn undo(out: Out, zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<i32, 
         return Err(nothing("there is nothing left to restore").help(RELEASE_UNDONE));
     }
     let progress = RestoreProgress { stop: interrupt::stop(), ..RestoreProgress::default() };
-    let done = rollback::undo(zone, intent_log, threads(), &progress).map_err(|e| explained(out, zone, e))?;
+    let done = rollback::undo(zone, intent_log, threads(), &progress).map_err(|e| match e {
+        RollbackError::Incomplete(_) => explained(out, zone, e).help(
+            "files that were edited after the rollback are taken from its checkpoint. Connect a target that has it, \
+             and try again. Without one, move the files in .zoneward-rollback-…/old back manually",
+        ),
+        e => explained(out, zone, e),
+    })?;
     report::undone(out, intent_log, done.as_ref());
     match done {
         Some(done) => Ok(code_of(&done, false)),

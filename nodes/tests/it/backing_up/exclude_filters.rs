@@ -199,6 +199,19 @@ fn a_rollback_and_a_restore_with_delete_leave_filtered_files_in_place() {
 }
 
 #[test]
+fn a_rollback_keeps_a_skipped_file_that_has_shrunk_and_names_a_stored_one_that_has_grown() {
+    let b = Bench::with_zone();
+    b.write("src/mailbox", LARGE);
+    b.write("src/log", "short");
+    back_up_with_filters(&b);
+    b.write("src/mailbox", "compacted");
+    b.write("src/log", LARGE);
+    b.says(3, &["rollback", "1", "--apply"], "log was not rolled back");
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    assert_eq!(fs::read_to_string(b.path("src/mailbox")).unwrap(), "compacted");
+}
+
+#[test]
 fn what_an_outer_source_excludes_is_restored_from_the_inner_one() {
     let negated = ["--exclude", "large", "--exclude", "*.o", "--exclude", "gone", "--exclude", "!gone"];
     // A catalog cannot tell a filtered file from a deleted one.

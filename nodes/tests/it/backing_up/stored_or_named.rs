@@ -63,7 +63,7 @@ fn stored_files_that_drop_out_are_named_once_with_the_reason() {
     let disk = Disk::small(&b.path("src/photos"), "1m");
     let said = b.expect(0, &["-q", "backup", "src", "--exclude", "old"]);
     let mounted = disk.as_ref().map(|_| "(photos): the path is now on another file system");
-    for part in ["(cache): a CACHEDIR.TAG", "(old): they match an exclude pattern"].into_iter().chain(mounted) {
+    for part in ["(cache): a CACHEDIR.TAG", "(old): they are now excluded"].into_iter().chain(mounted) {
         assert!(said.contains(&format!("no longer backed up: 1 {part}")), "{said}");
     }
     assert_eq!(b.expect(0, &["-q", "backup"]), "");

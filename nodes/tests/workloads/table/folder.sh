@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2034,SC2086 # See common.sh.
 SOURCE=$PWD/live/files
-OMITTED='(7): they match an exclude pattern'
+OMITTED='(7): they are now excluded'
 
 needs() { is_root; type getfattr; mount -t tmpfs other m; umount m; }
 # With it, row 11 damages a part of the sector that only a full read meets.

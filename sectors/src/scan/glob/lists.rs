@@ -10,7 +10,7 @@ pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Reads an exclude list. `\#` begins a pattern with `#`, and `[ ]` stands for a space at either end.
 pub fn parse_exclude_list(text: &str, variables: Variables<'_>) -> Result<Vec<String>, PatternError> {
-    parse(text, |line| {
+    parse(text, str::trim, |line| {
         if is_filter_rule(line) {
             return Err(PatternProblem::FilterRule);
         }
@@ -36,20 +36,30 @@ pub fn parse_exclude_list(text: &str, variables: Variables<'_>) -> Result<Vec<St
 
 /// Reads an ignore file, which has the syntax of a `.gitignore`. The root of its patterns is the folder that holds it.
 pub fn parse_ignore_file(text: &str) -> Result<Vec<String>, PatternError> {
-    parse(text, |line| {
+    parse(text, without_trailing_spaces, |line| {
         let pattern = with_single_stars(without_negation(line));
         let is_anchored = pattern.trim_end_matches('/').contains('/');
         Ok(if is_anchored { from_root(&pattern) } else { pattern })
     })
 }
 
+/// Git keeps all other white space, and a space that is escaped.
+fn without_trailing_spaces(line: &str) -> &str {
+    let trimmed = line.trim_end_matches(' ');
+    if trimmed.ends_with('\\') { &line[..line.len().min(trimmed.len() + 1)] } else { trimmed }
+}
+
 /// Skips empty lines and comments, and checks each pattern, so that an error can name its line. `translate` returns the
 /// pattern of a line without its `!`.
-fn parse(text: &str, translate: impl Fn(&str) -> Result<String, PatternProblem>) -> Result<Vec<String>, PatternError> {
+fn parse(
+    text: &str,
+    trim: fn(&str) -> &str,
+    translate: impl Fn(&str) -> Result<String, PatternProblem>,
+) -> Result<Vec<String>, PatternError> {
     let mut patterns = Vec::new();
     for (number, line) in (1..).zip(text.strip_prefix('\u{feff}').unwrap_or(text).lines()) {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
+        let line = trim(line);
+        if line.trim().is_empty() || line.starts_with('#') {
             continue;
         }
         let refusal = |problem| named(Some(number), line, problem);
@@ -226,6 +236,11 @@ mod tests {
             let error = read(&format!("# one\n\n*.tmp\n  {line}\n")).unwrap_err();
             assert_eq!(error, PatternError { line: Some(4), pattern: line.to_owned(), problem });
         }
+    }
+
+    #[test]
+    fn an_ignore_file_loses_only_spaces_at_the_end_of_a_line() {
+        assert_eq!(parse_ignore_file(" a\r\nb  \n\t\nc\\  \n").unwrap(), [" a", "b", "c\\ "]);
     }
 
     #[test]
