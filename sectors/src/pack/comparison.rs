@@ -84,8 +84,10 @@ impl<'a> Comparison<'a> {
             let may_have_shifted = former.is_some() && hashes.is_none() && (!keeps_len || len < TRACKED_MIN);
             if may_have_list && (list.is_some() || is_edited || may_have_shifted) {
                 let cutter = SubchunkCutter::new(&shared.chunker, &shared.hasher, len, list.as_ref());
+                if former.is_some_and(|former| begins_like_another_file(shared, traits, former)) {
+                    return Self { lister: Some(cutter), ..chosen };
+                }
                 if let Some((former, list)) = former.zip(list.as_ref())
-                    && !begins_like_another_file(shared, traits, former)
                     && let Some(matcher) = ShiftMatcher::new(shared, former, list)
                 {
                     chosen.comparer = Some(Comparer::Subchunks(matcher, cutter));
