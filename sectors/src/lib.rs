@@ -16,7 +16,7 @@
 //! | `format::sector_writer`, `format::sector_reader`, `format::salvage` | writing and reading one sector, also a damaged one |
 //! | `scan::walk`, `scan::database` | scanning a source; consistent copies of databases in use |
 //! | `catalog` | the list of a source's entries in a backup |
-//! | `dedup::chunk`, `dedup::blocks`, `dedup::index` | deduplication: chunking, block hashes, the chunk index |
+//! | `dedup::chunk`, `dedup::blocks`, `dedup::subchunks`, `dedup::index` | deduplication: chunking, hashes of blocks and subchunks, the chunk index |
 //! | `ransomware::detection` | whether ransomware has changed a file |
 //! | `scan::diff` | comparing a scan with a catalog |
 //! | `extract`, `restore` | creating files safely; reading their content from sectors |

@@ -17,8 +17,8 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `context`, `lookup` | the context of work on a source; its name, path and devices |
-//! | `link`, `excludes` | following links safely; the paths that a source leaves out |
+//! | `lookup`, `link` | a source's name, path and devices; following links safely |
+//! | `context`, `excludes` | the context of work on a source; the paths that it leaves out |
 //! | `companions` | the sources that are backed up together with a folder |
 //! | `consent::allowed`, `consent::admission` | this device's consent; the proof that a source has it |
 //! | `facts`, `survey`, `ready` | the results of a kind: its identity and sizes, its changes, its members |
