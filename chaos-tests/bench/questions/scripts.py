@@ -52,7 +52,7 @@ def days(bench: Bench) -> Iterator[Row]:
     """Small changes in large files
 
     Each day, an image of 128 MiB gets 1 % of new bytes in writes of 4 to 64 KiB. The bucket is `rclone serve s3` behind a line of 30 ms
-    and 500 Mbit/s, and is read once. The prune keeps three backups. Misses: [patches](decisions/format.md#0140).
+    and 500 Mbit/s, and is read once. The prune keeps three backups. Costs: [patches](decisions/format.md#0140).
     """
     last = bench.scaled(200, least=31)
     sizes = ("--days", str(last), "--mib", str(bench.scaled(128, least=16)))
