@@ -93,6 +93,9 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     }
     fs::rename(b.path("src/disk.img"), b.path("src/disk.old")).unwrap();
     b.expect(0, &["backup"]);
+    assert_eq!(files_below(&b.path("zone/blocks")).len(), 1, "the hashes follow a rename");
+    b.write("src/disk.old", "emptied");
+    b.expect(0, &["backup"]);
     assert_eq!(files_below(&b.path("zone/blocks")).len(), 0, "the hashes go with the image");
 }
 

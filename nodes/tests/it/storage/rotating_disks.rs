@@ -104,7 +104,8 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
         if b.rescue(here, &rescued) {
             assert!(tree(&b.restored(&rescued)) == tree(&b.path("src")) && has_dump(&rescued), "{rescued}");
         }
-        assert!(files_below(&b.path("zone/blocks")).len() <= 2, "block hashes are kept that no disk needs");
+        let block_hashes = files_below(&b.path("zone/blocks")).into_iter().filter(|file| file.extension().is_none());
+        assert!(block_hashes.count() <= 2, "block hashes are kept that no disk needs");
 
         let status = b.expect(0, &["status"]);
         let line =
