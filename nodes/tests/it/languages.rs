@@ -127,7 +127,7 @@ const MISTAKES: &[&str] = &[
     "backup missing",
     "backup zone",
     "backup --exclude x",
-    "backup src --exclude !x",
+    "backup src --exclude !",
     "backup src --exclude a[",
     "backup src --exclude-from missing",
     "backup --tag x,y",
