@@ -20,14 +20,14 @@ SLOTS = ["cluster", "daemon", "workloads", "chaos", "slow", "cases", "table", "c
 
 # The first row that matches a path counts. Its first slot is the one that the path concerns most.
 CONCERNS = [
-    ("systems", "README.md docs/start.md docs/install.md docs/compose.md deploy/* chaos-tests/system/manual/*"),
+    ("systems", "README.md docs/getting-started/tutorial.md docs/getting-started/install.md docs/getting-started/docker-nas.md deploy/* chaos-tests/system/manual/*"),
     ("systems", "nodes/tests/browser/first_day.* nodes/src/commands/cluster/service.rs"),
-    ("systems slow", "docs/ransomware.md chaos-tests/system/ruin* sectors/src/ransomware/content_profile* sectors/src/ransomware/detection* actors/backup/src/ransomware* actors/restore/src/undo*"),
+    ("systems slow", "docs/recovery/ransomware.md chaos-tests/system/ruin* sectors/src/ransomware/content_profile* sectors/src/ransomware/detection* actors/backup/src/ransomware* actors/restore/src/undo*"),
     ("systems", "chaos-tests/system/nights.py"),
     ("cluster chaos upgrades systems", "actors/src/roles/uploader*"),
     ("cluster", "docs/dev/api.md docs/*.json"),
     ("table", "nodes/tests/workloads/table*"),
-    ("workloads", "docs/databases* docs/docker.md docs/streams.md docs/home-server.md nodes/tests/workloads/*"),
+    ("workloads", "docs/sources/databases* docs/sources/docker.md docs/sources/streams.md docs/getting-started/home-server.md nodes/tests/workloads/*"),
     ("faults", "docs/rescue/*.py chaos-tests/src/* chaos-tests/support/* chaos-tests/system/mounts.sh chaos-tests/system/classes.sh"),
     ("slow", "chaos-tests/bench/large*"),
     ("", "*.md docs/* */fuzz/* chaos-tests/bench/* nodes/ops/po/*"),

@@ -56,7 +56,7 @@ class Slots(Repository):
         self.assertEqual(self.submit("LICENSE"), self.submit("targets/src/adapters/s3.rs", hours_later=1))
 
     def test_changes_that_concern_no_slot_still_get_different_ones(self) -> None:
-        self.assertEqual(len({self.submit("docs/glossary.md") for _ in range(4)}), 4)
+        self.assertEqual(len({self.submit("docs/reference/glossary.md") for _ in range(4)}), 4)
 
     def test_each_pattern_matches_a_file_and_all_rust_code_has_a_slot(self) -> None:
         paths = slot.git(TOP, "ls-files").splitlines()

@@ -21,7 +21,7 @@ from typing import Any
 
 import ruin_files as files
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/ransomware.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/recovery/ransomware.md"
 Harm = Callable[[Random, Path], None]
 # The harm, and the percent of the files that it takes on each day.
 PATTERNS: dict[str, tuple[Harm, list[int]]] = {

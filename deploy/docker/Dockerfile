@@ -1,4 +1,4 @@
-# docs/compose.md says how to build and run it. The build's folder holds the Debian package as zoneward.deb.
+# docs/getting-started/docker-nas.md says how to build and run it. The build's folder holds the Debian package as zoneward.deb.
 ARG BASE=debian:12-slim
 FROM $BASE
 COPY zoneward.deb /tmp/

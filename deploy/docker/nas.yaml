@@ -1,5 +1,5 @@
 # A NAS that backs itself up, with no typed command. Change the lines that say "change", and paste all of this into the
-# NAS's page for Compose projects. docs/compose.md has the steps, and docs/config.md all settings.
+# NAS's page for Compose projects. docs/getting-started/docker-nas.md has the steps, and docs/reference/config.md all settings.
 services:
   node:
     image: zoneward

@@ -1,4 +1,4 @@
-# A node for typed commands; nas.yaml needs none. docs/compose.md explains the variables.
+# A node for typed commands; nas.yaml needs none. docs/getting-started/docker-nas.md explains the variables.
 services:
   node:
     image: ${ZONEWARD_IMAGE:-zoneward}

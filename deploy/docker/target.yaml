@@ -1,4 +1,4 @@
-# A target server. docs/compose.md explains the variable.
+# A target server. docs/getting-started/docker-nas.md explains the variable.
 services:
   target:
     image: ${ZONEWARD_IMAGE:-zoneward}

@@ -325,7 +325,7 @@ pub struct InitArgs {
     /// standard input (repeatable) [default: none; add one later with `target add`]
     #[arg(long, value_name = "URL")]
     pub target: Vec<String>,
-    /// JSON file with the credentials of remote targets. It must be readable only by you (docs/targets.md)
+    /// JSON file with the credentials of remote targets. It must be readable only by you (docs/targets/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
     /// Name of the zone
@@ -460,7 +460,7 @@ pub enum DfsCommand {
         name: String,
         /// Path of the share, or URL of a bucket: s3://HOST/BUCKET[/FOLDER]
         path: PathBuf,
-        /// JSON file with the bucket's access keys. It must be readable only by you (docs/buckets.md)
+        /// JSON file with the bucket's access keys. It must be readable only by you (docs/sources/buckets.md)
         #[arg(long, value_name = "FILE", conflicts_with = "node")]
         credentials_file: Option<PathBuf>,
         /// Set the path on the given node only. There it overrides the path set for all nodes
@@ -558,7 +558,7 @@ pub struct UpArgs {
     #[command(flatten)]
     pub store: StoreArgs,
     /// Settings file, or env:VARIABLE with its contents. The first start creates the zone from it. Later starts apply
-    /// only the tables that you have edited (docs/config.md)
+    /// only the tables that you have edited (docs/reference/config.md)
     #[arg(long, value_name = "FILE", env = "ZONEWARD_CONFIG")]
     pub config: Option<PathBuf>,
     /// Only check that this program can read the zone, without starting the daemon. Use this before an upgrade replaces

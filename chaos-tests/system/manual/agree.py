@@ -11,14 +11,14 @@ from collections.abc import Iterator
 
 from pages import TOP, tokens
 
-UPGRADES = TOP / "docs/upgrades.md"
+UPGRADES = TOP / "docs/everyday/upgrades.md"
 # A constant of the code, and the words with which one page states it. Other pages link there.
 CONSTANTS = [
-    ("consensus/model/src/health/quotas.rs", "SOON_DAYS", "docs/retention.md", "a target {} days before it is full"),
-    ("nodes/ops/src/health/issues/rules.rs", "FULL_DAYS", "docs/retention.md", "From {} days before, that is a warning"),
-    ("nodes/src/passphrase.rs", "STRONG_LEN_MIN", "docs/security.md", "should have at least {},"),
-    ("nodes/http/src/console_auth/password.rs", "LENGTH", "docs/security.md", "should have at least {},"),
-    ("nodes/ops/src/access/kit.rs", "RECOVER", "docs/after-a-fire.md", "```sh {} ```"),
+    ("consensus/model/src/health/quotas.rs", "SOON_DAYS", "docs/everyday/retention.md", "a target {} days before it is full"),
+    ("nodes/ops/src/health/issues/rules.rs", "FULL_DAYS", "docs/everyday/retention.md", "From {} days before, that is a warning"),
+    ("nodes/src/passphrase.rs", "STRONG_LEN_MIN", "docs/reference/security.md", "should have at least {},"),
+    ("nodes/http/src/console_auth/password.rs", "LENGTH", "docs/reference/security.md", "should have at least {},"),
+    ("nodes/ops/src/access/kit.rs", "RECOVER", "docs/recovery/disaster.md", "```sh {} ```"),
 ]
 # Translations wrap their lines in other places, but have as many of these.
 PARTS = {"heading_open": "headings", "tr_open": "rows of tables", "list_item_open": "items of lists", "fence": "blocks"}
@@ -49,7 +49,7 @@ def old_release_pattern() -> re.Pattern[str]:
 def old_releases(name: str, pattern: re.Pattern[str]) -> Iterator[str]:
     if TOP / name != UPGRADES:
         for match in pattern.finditer((TOP / name).read_text()):
-            yield f"{name}: `{match[0]}` names an old release. That belongs in docs/upgrades.md"
+            yield f"{name}: `{match[0]}` names an old release. That belongs in docs/everyday/upgrades.md"
 
 
 def commits_and_processors() -> Iterator[str]:

@@ -23,21 +23,21 @@ from pages import TOP, Block, Failed, blocks, check_same_commands
 MAIL_HOST = "smtp.home.example"
 TRANSLATED = [
     "README",
-    "docs/start",
-    "docs/after-a-fire",
-    "docs/ransomware",
-    "docs/home-server",
-    "docs/install",
-    "docs/backup",
-    "docs/restore",
-    "docs/devices",
-    "docs/targets",
-    "docs/cloud",
-    "docs/retention",
-    "docs/notices",
-    "docs/other-computers",
-    "docs/drives",
-    "docs/questions",
+    "docs/getting-started/tutorial",
+    "docs/recovery/disaster",
+    "docs/recovery/ransomware",
+    "docs/getting-started/home-server",
+    "docs/getting-started/install",
+    "docs/everyday/backup",
+    "docs/everyday/restore",
+    "docs/everyday/nodes",
+    "docs/targets/targets",
+    "docs/targets/cloud",
+    "docs/everyday/retention",
+    "docs/everyday/notifications",
+    "docs/sources/other-computers",
+    "docs/targets/drives",
+    "docs/getting-started/questions",
 ]
 
 
@@ -197,7 +197,7 @@ def install(reader: Reader, _program: Path, packages: Path) -> None:
     reader.expect("nas", "the program is gone", "test ! -e /usr/local/bin/zoneward")
 
 
-STORIES = {"README.md": readme, "docs/start.md": tutorial, "docs/start.zh.md": tutorial, "docs/install.md": install}
+STORIES = {"README.md": readme, "docs/getting-started/tutorial.md": tutorial, "docs/getting-started/tutorial.zh.md": tutorial, "docs/getting-started/install.md": install}
 
 
 def follow(page: str, program: Path, packages: Path, show: bool) -> bool:

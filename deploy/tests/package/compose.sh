@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154,SC2317 # package.sh sets the variables, and `step` calls the functions.
-# The part of package.sh that builds the image and runs the compose files, as docs/compose.md says.
+# The part of package.sh that builds the image and runs the compose files, as docs/getting-started/docker-nas.md says.
 
 # Runs docker-compose with one of the shipped files, on this run's network. That publishes no port.
 stack() { # FILE ARGUMENT…

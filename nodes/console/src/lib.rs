@@ -3,7 +3,7 @@
 //!
 //! A page is a pure function of a [`PageRequest`] and a struct that REST answers with too. Its handler only asks for the
 //! struct and hands the [`Page`] to [`PageRequest::show`]. Each page has `examples()`, which tests draw without a zone.
-//! `docs/console.md` is the manual.
+//! `docs/everyday/console.md` is the manual.
 //!
 //! A module uses only those above it in this table. A test reads the table and checks that.
 //!

@@ -12,7 +12,7 @@ pub(crate) use self::fault::as_conflict;
 pub use self::fault::{RefusedField, RequestFault};
 use crate::text::escape::on_one_line;
 
-/// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
+/// Exit codes (`docs/reference/cli.md`). Any other code is a failure; codes may be added.
 pub mod exit {
     pub const OK: i32 = 0;
     pub const FAILED: i32 = 1;

@@ -29,7 +29,7 @@ pub enum ConfigCommand {
 
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
-    /// Settings file, or env:VARIABLE with its contents (docs/config.md)
+    /// Settings file, or env:VARIABLE with its contents (docs/reference/config.md)
     pub file: PathBuf,
     /// Also remove what the file does not list, and reset the settings that it omits. Checkpoints are kept
     #[arg(long)]

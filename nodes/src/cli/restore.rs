@@ -205,7 +205,7 @@ pub struct RecoverArgs {
     /// recovery
     #[arg(long, value_name = "URL")]
     pub target: Option<String>,
-    /// JSON file with the target's credentials. It must be readable only by you (docs/targets.md)
+    /// JSON file with the target's credentials. It must be readable only by you (docs/targets/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
     /// Only show what can be recovered: the zone, its nodes and sources, and how long it would take. Nothing is written

@@ -17,7 +17,7 @@ pub enum TargetCommand {
         /// Where to store backups: a path, file:///path, s3://host/bucket/folder, … The text from `target qr` also
         /// works. Use - to read it from standard input
         url: String,
-        /// JSON file with the credentials of a remote target. It must be readable only by you (docs/targets.md)
+        /// JSON file with the credentials of a remote target. It must be readable only by you (docs/targets/targets.md)
         #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
         credentials_file: Option<PathBuf>,
         /// Name of the target
@@ -86,7 +86,7 @@ pub enum TargetCommand {
     Credentials {
         /// Name of the target
         target: String,
-        /// JSON file with the new credentials. It must be readable only by you (docs/targets.md)
+        /// JSON file with the new credentials. It must be readable only by you (docs/targets/targets.md)
         #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
         credentials_file: PathBuf,
     },
@@ -107,7 +107,7 @@ pub struct SetTargetArgs {
     /// New address. It must point to the same target
     #[arg(long)]
     pub url: Option<String>,
-    /// JSON file with the credentials for the new address. It must be readable only by you (docs/targets.md)
+    /// JSON file with the credentials for the new address. It must be readable only by you (docs/targets/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE", requires = "url")]
     pub credentials_file: Option<PathBuf>,
     /// Location (failure domain) of the target (see `target add`). Use none to remove it

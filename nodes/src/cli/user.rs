@@ -124,7 +124,7 @@ pub struct UserExportArgs {
     pub checkpoint: Option<String>,
     #[command(flatten)]
     pub time: super::restore::AtArg,
-    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets.md)
+    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }
@@ -161,7 +161,7 @@ pub struct UserImportArgs {
     /// File with the user's key. Use it if the export does not include the key
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets.md)
+    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }

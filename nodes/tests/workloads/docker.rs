@@ -75,7 +75,7 @@ fn a_project_comes_back_of_one_moment() {
     let source = format!("docker://{}", docker.name);
     sh.types(&sh.advice_on(&source).unwrap());
     assert_eq!(sh.advice_on(&source), None);
-    sh.follows("docker.md", &[("immich", &docker.name)]);
+    sh.follows("sources/docker.md", &[("immich", &docker.name)]);
     docker.runs();
     let facts = |volume: &str| docker.types(&format!("cd $(at {volume}); cksum photo; stat -c '%u:%g %a %h' . twin"));
     let (wanted, first) = (facts("_data"), docker.stored_count());

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2153,SC2154 # home_server.rs sets NAME and BIN.
-# Types docs/home-server.md on two devices, which share this machine's Docker. The script plays their services.
+# Types docs/getting-started/home-server.md on two devices, which share this machine's Docker. The script plays their services.
 tests=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=/dev/null
 . "$tests/../../../chaos-tests/system/guests/common.sh"
@@ -19,7 +19,7 @@ on() { device=$1; export ZONEWARD_HOME=$PWD/homes/$1 XDG_STATE_HOME=$PWD/homes/$
 # The page's next block, with this test's names and places. The options in $1 stand for a person's answers.
 next_block() {
     awk -v n=$((blocks + 1)) '/^```sh/ { seen++; is_in = 1; next } /^```/ { is_in = 0 } is_in && seen == n' \
-        "$tests/../../../docs/home-server.md" |
+        "$tests/../../../docs/getting-started/home-server.md" |
         sed -E "s/^sudo //; s,/(srv|mnt)/,$PWD/\1/,g; s/cloud/$NAME/g; s/1TiB/1GiB/; s/:5432/:$DB/; 1s/\$/ ${1:-}/
             s,systemctl (start|stop) smbd,echo \1-$device >>$PWD/events,g"
 }

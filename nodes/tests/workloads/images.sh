@@ -71,7 +71,7 @@ held_fails() { touch go; not wait "$backup"; grep -F "$1" held; till is_tidy; ru
 a_disk_comes_back_without_its_free_space() {
     ext_disk
     truncate -s 48M blank
-    follow disks.md 's|/dev/disk/by-id/OLD|disk|; s|/dev/disk/by-id/NEW|blank|'
+    follow sources/disks.md 's|/dev/disk/by-id/OLD|disk|; s|/dev/disk/by-id/NEW|blank|'
     below "$(stored)" $((12 << 20))
     cmp restored/hosts files/etc/hosts
     zoneward -q restore latest:disk://system --into copy
@@ -557,7 +557,7 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     virsh start web
     { zoneward doctor || true; } | grep 'source add vm://web'
     says 8 'failed to get domain' source add vm://none
-    follow machines.md '/etc\/hosts\|zoneward start/d'
+    follow sources/machines.md '/etc\/hosts\|zoneward start/d'
     same "$(virsh domstate web2)" running
     for fact in domuuid domiflist; do not test "$(virsh $fact web)" = "$(virsh $fact web2)"; done
     says 4 'already exists' restore latest:vm://web --into vm://web2

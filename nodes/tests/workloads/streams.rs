@@ -24,7 +24,7 @@ fn has(sh: &Shell, stream: &str, file: &str) {
 #[test]
 fn the_page_works_and_the_rescue_script_reads_its_streams() {
     let sh = Shell::new(None);
-    assert!(sh.follows("streams.md", &[]).ends_with("hosts"));
+    assert!(sh.follows("sources/streams.md", &[]).ends_with("hosts"));
     sh.says(0, &["restore", "latest", "--in-place"], "these are not folders");
     sh.says(2, &["restore", "latest:stream://etc", "--in-place"], "these are not folders");
     sh.types("zoneward restore latest --to out; tar -tf out/stream:/etc");

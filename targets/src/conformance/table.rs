@@ -30,7 +30,7 @@ const FURTHER_SERVERS: &[(&str, Run)] = &[
     ("rclone://", webdav::tests::through_rclone),
 ];
 
-/// These servers replace a file in several steps, so a race for it may go either way. `docs/targets.md` warns of them.
+/// These servers replace a file in several steps, so a race for it may go either way. `docs/targets/targets.md` warns of them.
 const NOT_ATOMIC: [&str; 2] = ["S3 (rclone)", "SFTP (rclone)"];
 
 #[ignore = "slow"]

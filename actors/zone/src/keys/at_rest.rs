@@ -1,4 +1,4 @@
-//! Encryption at rest for a state directory's secrets (`docs/security.md`).
+//! Encryption at rest for a state directory's secrets (`docs/reference/security.md`).
 //!
 //! Whoever copies a device's disk gets its keys, unless they are sealed to the machine's TPM. A TPM can fail, so the
 //! owner's key opens them too.

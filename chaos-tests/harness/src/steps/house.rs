@@ -161,7 +161,7 @@ fn files_of(folder: &str) -> Result<Folder> {
     files::read(format!("{WORK}/files/{folder}").as_ref())?.folders.remove(folder).context("the folder is gone")
 }
 
-/// The commands are those of `docs/ransomware.md`.
+/// The commands are those of `docs/recovery/ransomware.md`.
 fn ransomware(act: &Act) -> Result<String> {
     let world = act.world;
     let host = act.host()?;

@@ -160,7 +160,7 @@ fn burn_house(act: &Act) -> Result<()> {
     super::house::end_film(world)
 }
 
-/// The steps of `docs/after-a-fire.md`.
+/// The steps of `docs/recovery/disaster.md`.
 fn fire(act: &Act) -> Result<String> {
     let world = act.world;
     let old = life::first(world)?;

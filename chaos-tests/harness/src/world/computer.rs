@@ -29,7 +29,7 @@ pub(super) fn server(host: &Host) -> Command {
     command
 }
 
-/// The steps of `docs/other-computers.md`.
+/// The steps of `docs/sources/other-computers.md`.
 pub fn set_up(world: &'static World) -> Result<()> {
     let first = life::first(world)?;
     let host = world.add_host(NAME, Role::Computer, first.program(), Image::default())?;

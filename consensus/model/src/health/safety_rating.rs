@@ -3,7 +3,7 @@
 //! now.
 //!
 //! Both are computed from the state, the current observations ([`Observations`]), and the time (`docs/dev/levels.md`).
-//! The result is data, with a [`RatingCause`] and advice, which `nodes` turns into text. `docs/troubles.md` lists the
+//! The result is data, with a [`RatingCause`] and advice, which `nodes` turns into text. `docs/recovery/troubleshooting.md` lists the
 //! causes of each rating and what to do about them, and must match this code.
 
 mod availability;

@@ -42,12 +42,12 @@ service_beside_a_users() {
   find /var/lib/zoneward -mindepth 1 -delete
 }
 
-# The steps are those of docs/install.md.
+# The steps are those of docs/getting-started/install.md.
 home_of_a_user_moves() {
   echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann
   local steps
-  steps=$(awk '/^## /{ here = /Moving/ } /^```$/{ on = 0 } on; here && /^```sh/{ on = 1 }' /usr/share/doc/zoneward/docs/install.md)
-  [ -n "$steps" ] || fail "docs/install.md has no steps"
+  steps=$(awk '/^## /{ here = /Moving/ } /^```$/{ on = 0 } on; here && /^```sh/{ on = 1 }' /usr/share/doc/zoneward/docs/getting-started/install.md)
+  [ -n "$steps" ] || fail "docs/getting-started/install.md has no steps"
   expect "the move" as ann bash -ec "$steps"
   echo "after the move" >>/home/ann/letters/one
   expect "backup" as ann sudo zoneward backup

@@ -418,7 +418,7 @@ pub fn from_target(e: &TargetError) -> Failure {
             f.help("its disk is read-only, perhaps after a disk error (see dmesg): remount it read-write")
         }
         (TargetError::Denied { source, .. }, _) if source.raw_os_error().is_none() => f.help(
-            "check the target's URL, and the permissions of this user or key on the server (docs/targets.md lists \
+            "check the target's URL, and the permissions of this user or key on the server (docs/targets/targets.md lists \
              them)",
         ),
         (TargetError::Denied { .. }, _) => {

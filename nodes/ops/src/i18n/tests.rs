@@ -42,8 +42,8 @@ fn every_level_and_cause_has_words_in_both_languages() {
 #[test]
 fn the_pages_list_every_level_as_it_is_shown() {
     let pages = [
-        (Lang::En, include_str!("../../../../docs/troubles.md")),
-        (Lang::Zh, include_str!("../../../../docs/troubles.zh.md")),
+        (Lang::En, include_str!("../../../../docs/recovery/troubleshooting.md")),
+        (Lang::Zh, include_str!("../../../../docs/recovery/troubleshooting.zh.md")),
     ];
     for (lang, page) in pages {
         for (ladder, letter) in [(RatingKind::Reliability, 'R'), (RatingKind::Availability, 'A')] {

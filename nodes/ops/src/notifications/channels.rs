@@ -1,4 +1,4 @@
-//! Channels through which people get notifications. `docs/notices.md` describes them.
+//! Channels through which people get notifications. `docs/everyday/notifications.md` describes them.
 //!
 //! Their settings hold secrets, so no type here can be printed, and none is part of the zone's state. Each state
 //! directory keeps them in its [`delivery_state`], daemons [`exchange`] states, and each checkpoint's zone metadata

@@ -13,7 +13,7 @@ use zoneward_sectors::scan::glob::{PatternError, SPECIAL};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::Shares;
 
-pub const HELP: &str = "docs/excludes.md explains patterns; nothing was changed";
+pub const HELP: &str = "docs/everyday/excludes.md explains patterns; nothing was changed";
 /// The most links in one path, the same as the kernel's limit.
 const LINKS_MAX: usize = 40;
 

@@ -220,7 +220,7 @@ pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
     let Some(old) = all.iter().find(is_of_borg) else { return Ok(()) };
     Err(Failure::new(table::CONFLICT, t!("{} is in a BorgBackup mount, which hides ACLs", shown(&old.folder)))
         .why("without its ACL, a private file can become readable by its group")
-        .help("import the archives with borg extract, as docs/moving-in.md shows. If no file has an ACL, add --without-acls"))
+        .help("import the archives with borg extract, as docs/getting-started/migrating.md shows. If no file has an ACL, add --without-acls"))
 }
 
 /// The stored form of the name under which they are kept. No active source may have it.

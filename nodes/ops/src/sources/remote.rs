@@ -38,7 +38,7 @@ pub fn require_login(protocol: Protocol, has_one: bool) -> Result<(), Failure> {
     };
     Err(Failure::new(table::CREDENTIALS_NEEDED, "this address needs credentials")
         .help(t!("put {form} in a file that only you can read, and specify it: --credentials-file FILE \
-             (docs/other-computers.md)"))
+             (docs/sources/other-computers.md)"))
         .in_field("/credentials"))
 }
 

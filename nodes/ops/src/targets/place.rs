@@ -26,7 +26,7 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
         let what = if secret { t!("this is not a target") } else { t!("{text:?} is not a target") };
         Failure::new(table::BAD_TARGET_URL, what)
             .why(Text::of(&e))
-            .help("specify a folder as /mnt/backup or file:///mnt/backup; see docs/targets.md for server URLs")
+            .help("specify a folder as /mnt/backup or file:///mnt/backup; see docs/targets/targets.md for server URLs")
     })
 }
 

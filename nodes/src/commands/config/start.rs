@@ -120,7 +120,7 @@ fn unused_place(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAccess
     } else {
         t!(
             "if no node of that zone is left: zoneward recover --target {}. Otherwise: zoneward join. For a \
-             container, see docs/compose.md",
+             container, see docs/getting-started/docker-nas.md",
             typed(&url)
         )
     };

@@ -119,7 +119,7 @@ fn has_fields<T: DeserializeOwned>(table: &str, settings: &str, others: &str) {
 
 #[test]
 fn every_stored_field_is_a_key_or_known_as_none() {
-    // Devices, tokens and users are made by commands that hand out secrets. docs/config.md names them.
+    // Devices, tokens and users are made by commands that hand out secrets. docs/reference/config.md names them.
     has_fields::<records::State>(
         "zone",
         "",

@@ -255,7 +255,7 @@ fn failure(e: RollbackError) -> Failure {
         RollbackError::IntentLog { .. } | RollbackError::WrongStep => {
             Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text).help(
                 "this run changed nothing. All replaced files are in the .zoneward-rollback-… folders next to or \
-                 inside the sources: docs/restore.md explains how to move them back manually",
+                 inside the sources: docs/everyday/restore.md explains how to move them back manually",
             )
         }
         RollbackError::Incomplete(r) => {

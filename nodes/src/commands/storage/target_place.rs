@@ -20,7 +20,7 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess
         Some(path) => Some(read_credentials(path)?),
         None => {
             return Err(Failure::new(table::CREDENTIALS_NEEDED, t!("{url} needs credentials")).help(t!(
-                "put {:t} in a file that only you can read, and pass it with --credentials-file FILE (docs/targets.md)",
+                "put {:t} in a file that only you can read, and pass it with --credentials-file FILE (docs/targets/targets.md)",
                 credentials_form(&url)
             )));
         }
@@ -41,7 +41,7 @@ fn credentials_form(url: &Url) -> &'static str {
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     let credentials = Credentials::read(path).map_err(|e| {
         unusable_credentials(&Text::of(&e)).help(
-            "the file must be JSON that only you can read (chmod 600); docs/targets.md shows one for each kind of target",
+            "the file must be JSON that only you can read (chmod 600); docs/targets/targets.md shows one for each kind of target",
         )
     })?;
     if input_file::others_can_read(path) {

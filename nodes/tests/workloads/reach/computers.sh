@@ -39,10 +39,10 @@ an_awkward_tree_comes_back_equal() {
     "serve_$kind" 4001
     if [ "$kind" = smb ]; then
         cp -p login.json ann.json
-        follow other-computers.md 'source add smb:' "/^umask/d; s|ann-laptop.local/Users/Ann|$(address 4001)|; s/ann-laptop/ann/; s|/Documents --to DIR| --to first|"
+        follow sources/other-computers.md 'source add smb:' "/^umask/d; s|ann-laptop.local/Users/Ann|$(address 4001)|; s/ann-laptop/ann/; s|/Documents --to DIR| --to first|"
     else
         cp -p login.json bo.json
-        follow other-computers.md 'source add sftp:' "/^umask/d; s|bo-mac.local/Users/bo|$(address 4001)|; s/bo-mac/ann/"
+        follow sources/other-computers.md 'source add sftp:' "/^umask/d; s|bo-mac.local/Users/bo|$(address 4001)|; s/bo-mac/ann/"
     fi
     is_equal "$format"
     says 0 '0 new, 0 changed, 0 deleted' backup
@@ -202,7 +202,7 @@ a_wrong_login_is_refused_and_a_trial_names_no_file() {
     has_trouble source-refused
 
     (umask 077; jq '.password = "changed"' login.json >ann.json)
-    not follow other-computers.md 'zoneward try' "s|ann-laptop.local/Users/Ann|$(address 4001)|" >report 2>&1
+    not follow sources/other-computers.md 'zoneward try' "s|ann-laptop.local/Users/Ann|$(address 4001)|" >report 2>&1
     grep 'listed: 2 files' report
     grep encrypted report
     grep 'failed 1 times: this account has no permission to read it' report
@@ -216,7 +216,7 @@ the_console_adds_one_and_a_member_finds_their_files() {
     local fields=("user=root" "password=$PASSWORD")
     if [ "$kind" = sftp ]; then
         : >ssh/authorized_keys
-        HOME=$PWD/mac bash -ec "$(block other-computers.md ssh-keygen | sed "s|/etc/ssh/ssh_host_ed25519_key.pub|$PWD/ssh/host.pub|")" >keys
+        HOME=$PWD/mac bash -ec "$(block sources/other-computers.md ssh-keygen | sed "s|/etc/ssh/ssh_host_ed25519_key.pub|$PWD/ssh/host.pub|")" >keys
         cp mac/.ssh/authorized_keys ssh/
         fields=("user=root" "host_key=$(head -1 keys)" "private_key=$(tail -n +2 keys | sed 's/$/\r/')")
     fi

@@ -18,7 +18,7 @@ is_rclone_gone() { ! pgrep -x rclone && ! compgen -G "$TMPDIR/zoneward-rclone-*"
 a_drive_is_a_target_also_after_a_fire() {
     says 7 'rclone has no remote with this name' target add rclone://none/Backups
     PATH=$(dirname "$(command -v zoneward)"):/usr/bin says 7 rclone.org/install target add rclone://drive/Backups
-    follow drives.md 'target add rclone:' '/rclone config/d; s/onedrive/drive/g'
+    follow targets/drives.md 'target add rclone:' '/rclone config/d; s/onedrive/drive/g'
     zoneward -q target remove first
     zoneward -q backup src
     zoneward check --read-data
@@ -34,9 +34,9 @@ a_drive_is_a_target_also_after_a_fire() {
     till is_rclone_gone
 
     rm -r zone; mv src before
-    follow drives.md 'zoneward recover' '/rclone config/d; s/onedrive/drive/; s/zoneward recover/zoneward --passphrase-file words recover --yes --api off/'
+    follow targets/drives.md 'zoneward recover' '/rclone config/d; s/onedrive/drive/; s/zoneward recover/zoneward --passphrase-file words recover --yes --api off/'
     diff -r before src
-    follow drives.md 'rclone copy' '/rescue.py/d; s/onedrive/drive/'
+    follow targets/drives.md 'rclone copy' '/rescue.py/d; s/onedrive/drive/'
     "$python" -B "$root/docs/rescue/rescue.py" --target copy --words-file words --to rescued
     diff -r before "rescued$PWD/src"
 }
@@ -91,7 +91,7 @@ a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone() {
     mkdir $files/many; (cd $files/many && seq 300 | xargs touch)
     : >$files/empty; noise 9M >$files/z-big
     find live -exec touch -d 2024-05-01 {} +
-    follow drives.md 'source add rclone:' 's/gdrive:/drive:Documents/'
+    follow targets/drives.md 'source add rclone:' 's/gdrive:/drive:Documents/'
     restores latest:rclone://drive $files %Ts
     says 0 '0 new, 0 changed, 0 deleted' backup
     cp -a $files before

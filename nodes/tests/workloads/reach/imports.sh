@@ -60,7 +60,7 @@ the_backups_of_restic_keep_their_dates() {
         restic -q restore latest --target whole
         mv "whole$home" "theirs/$n"
     done
-    follow moving-in.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots"
+    follow getting-started/migrating.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots"
     fusermount3 -u old
     each_date_is_equal
 }
@@ -74,7 +74,7 @@ the_backups_of_borg_keep_their_dates() {
         (cd whole && borg extract "::laptop-$((9 - n))")
         mv "whole$home" "theirs/$n"
     done
-    follow moving-in.md 'borg mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; s|/backup/repo|$PWD/repo|"
+    follow getting-started/migrating.md 'borg mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; s|/backup/repo|$PWD/repo|"
     borg umount old
     each_date_is_equal
 }
@@ -90,7 +90,7 @@ the_backups_of_borg_keep_their_acls() {
     borg mount repo old
     says 4 'hides ACLs' source import /old/laptop old/*"$home" --dates mtime --apply
     borg umount old
-    follow moving-in.md 'borg extract' "s|/var/tmp/borg|$PWD/extracted|g; s|home/ann|${home#/}|; s|/backup/repo|$PWD/repo|"
+    follow getting-started/migrating.md 'borg extract' "s|/var/tmp/borg|$PWD/extracted|g; s|home/ann|${home#/}|; s|/backup/repo|$PWD/repo|"
     for n in 1 2; do
         zoneward -q restore "$(number_of "${dates[n]}"):/old/laptop" --to "back-$n"
         diff "acl-$n" <(getfacl -cn "back-$n/pay")
@@ -110,7 +110,7 @@ the_backups_of_rsnapshot_keep_their_dates() {
         cp -a "old/daily.0/localhost$home" "theirs/$n"
     done
     says 2 'has no date in its path' source import /old/laptop old/*/localhost
-    follow moving-in.md 'daily,weekly' "s|/backup|$PWD/old|; s|/home/ann|$home|"
+    follow getting-started/migrating.md 'daily,weekly' "s|/backup|$PWD/old|; s|/home/ann|$home|"
     each_date_is_equal
 }
 
@@ -175,7 +175,7 @@ each_series_of_restic_is_kept() {
         restic -q backup --host laptop --time "2024-05-0$day 03:00:00" "$home/Pictures"
         write Documents "desk-$day"; restic -q backup --host desk --time "2024-05-0$day 04:00:00" "$home/Documents"
     done
-    follow moving-in.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots" >told 2>&1
+    follow getting-started/migrating.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots" >told 2>&1
     fusermount3 -u old
     grep 'these backups form 3 series' told
     same "$(kept Documents/file), $(kept Pictures/file)" 'desk-2 laptop-2, photo-2'
@@ -190,7 +190,7 @@ each_series_of_borg_is_kept() {
     borg mount repo old
     # A cut between two series joins none of them.
     ZONEWARD_POINT=store-checkpoint:before:3 not zoneward source import /old/laptop old/*"$home" --dates mtime --without-acls --apply
-    follow moving-in.md 'borg mount' "/borg mount/d; s|/mnt/old|$PWD/old|g; s|/home/ann|$home|"
+    follow getting-started/migrating.md 'borg mount' "/borg mount/d; s|/mnt/old|$PWD/old|g; s|/home/ann|$home|"
     borg umount old
     same "$(kept Documents/file)" 'desk-2 laptop-2'
 }
@@ -213,6 +213,6 @@ no_date_gets_the_files_of_another_while_rsnapshot_runs() {
     grep 'renamed or changed during the import' said
     same "$(backups)" 1
 
-    follow moving-in.md 'daily,weekly' "s|/backup/{daily,weekly}|$PWD/old/daily|; s|/home/ann|$home|"
+    follow getting-started/migrating.md 'daily,weekly' "s|/backup/{daily,weekly}|$PWD/old/daily|; s|/home/ann|$home|"
     for day in 1 2 3 4; do same "$(zoneward cat latest /old/laptop/Documents/file --at "2024-05-0${day}T12:00")" "day-$day"; done
 }

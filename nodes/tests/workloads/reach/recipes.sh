@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # See common.sh.
-# The recipes of docs/recipes.md. Programs for Linux stand in for those of Windows and of phones.
+# The recipes of docs/sources/recipes.md. Programs for Linux stand in for those of Windows and of phones.
 # shellcheck source=/dev/null
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 local_paths="s|/srv/|$PWD/srv/|g"
@@ -9,17 +9,17 @@ a_whole_windows_through_restic() {
     export RESTIC_PASSWORD=secret RESTIC_CACHE_DIR=$PWD/cache
     mkdir -p c/Users srv/windows/ann; noise 3M >c/Users/mail.pst
     # A folder stands in for the share, and only Windows has shadow copies.
-    follow recipes.md 'restic init' "s|\\\\\\\\nas\\\\windows\\\\ann|srv/windows/ann|; s|--use-fs-snapshot C:.|c|"
-    follow recipes.md 'source add /srv/windows' "$local_paths"
+    follow sources/recipes.md 'restic init' "s|\\\\\\\\nas\\\\windows\\\\ann|srv/windows/ann|; s|--use-fs-snapshot C:.|c|"
+    follow sources/recipes.md 'source add /srv/windows' "$local_paths"
     zoneward -q backup
     mv c before; rm -r srv/windows
-    follow recipes.md 'restic restore' "$local_paths"
+    follow sources/recipes.md 'restic restore' "$local_paths"
     diff -r before files/c
 }
 
 the_photos_of_a_phone() {
     mkdir -p srv/phones/ann; noise 1M >srv/phones/ann/1.jpg
-    follow recipes.md 'source add /srv/phones' "$local_paths"
+    follow sources/recipes.md 'source add /srv/phones' "$local_paths"
     # later DAYS OPTION…: a backup so many days from now.
     later() { days_later "$1" zoneward -q backup "${@:2}"; }
     is_unfed() { days_later "$1" zoneward --json status | jq -e '.troubles | any(.kind == "source-unfed")' >/dev/null; }
@@ -47,8 +47,8 @@ mail() {
         'passdb {' 'driver = static' 'args = password=secret' '}' 'userdb {' 'driver = static' "args = uid=65534 gid=65534 home=$PWD/imap" '}' >dovecot.conf
     in_background dovecot 143 dovecot -Fc "$PWD/dovecot.conf"
     echo secret >mail-password
-    block recipes.md IMAPAccount | sed "$local_paths; s|/root/|$PWD/|; s/imap.example.org/127.0.0.1/; s/SSLType IMAPS/SSLType None\nAuthMechs LOGIN/" >mbsyncrc
-    follow recipes.md 'source add /srv/mail' "$local_paths; s|/root/|$PWD/|"
+    block sources/recipes.md IMAPAccount | sed "$local_paths; s|/root/|$PWD/|; s/imap.example.org/127.0.0.1/; s/SSLType IMAPS/SSLType None\nAuthMechs LOGIN/" >mbsyncrc
+    follow sources/recipes.md 'source add /srv/mail' "$local_paths; s|/root/|$PWD/|"
     zoneward -q backup
     zoneward -q restore "latest:$PWD/srv/mail" --to out
     grep -r 'the letter' out
@@ -67,7 +67,7 @@ two_houses() {
     local keys=("$(wg genkey)" "$(wg genkey)")
     # settings OWN OTHER
     settings() {
-        block recipes.md '[Interface]' | sed "s|PRIVATE-KEY|${keys[$1 - 1]}|; s|PUBLIC-KEY|$(wg pubkey <<<"${keys[$2 - 1]}")|
+        block sources/recipes.md '[Interface]' | sed "s|PRIVATE-KEY|${keys[$1 - 1]}|; s|PUBLIC-KEY|$(wg pubkey <<<"${keys[$2 - 1]}")|
             s/Address = .*/Address = 10.77.0.$1\/24/; s/AllowedIPs = .*/AllowedIPs = 10.77.0.$2/; s/other-house.example.org/192.0.2.$2/" | (umask 077; cat >"house$1.conf")
     }
     settings 1 2; settings 2 1
@@ -82,7 +82,7 @@ two_houses() {
     wait $!
     there zoneward --json up --listen 10.77.0.2:7440 --address 10.77.0.2:7440 --api off >other.json 2>other.log &
     till there zoneward node ls
-    follow recipes.md 'node set'
+    follow sources/recipes.md 'node set'
     mkdir far; noise 5M >far/file
     there unshare --mount sh -c 'zoneward -q backup far'
     restores "latest:attic:$PWD/far" far
@@ -99,17 +99,17 @@ a_bucket_as_a_network_drive() {
     export XDG_CACHE_HOME=$PWD/cache
     # mounts FOLDER WORDS [OPTIONS]: types the block with these words. rclone stays a child, so that it can be killed.
     mounts() {
-        eval "exec $(block recipes.md "$2" | grep '^rclone' | sed "s|/mnt/shared|$PWD/$1|; s|--daemon|${3:-}|")" &
+        eval "exec $(block sources/recipes.md "$2" | grep '^rclone' | sed "s|/mnt/shared|$PWD/$1|; s|--daemon|${3:-}|")" &
         till mountpoint -q "$1"
     }
-    configure() { follow recipes.md 'shared.conf)' '/bucket add/d'; }
+    configure() { follow sources/recipes.md 'shared.conf)' '/bucket add/d'; }
     configure
     mounts mnt vfs-cache-mode '--vfs-write-back 1h'
     mkdir mnt/letters mnt/empty; echo hello >mnt/letters/bo.txt
     # The file is saved and not sent when rclone dies, and the key is renewed before the next mount.
     kill -9 $!
     fusermount3 -uz mnt
-    follow recipes.md --renew
+    follow sources/recipes.md --renew
     configure
     mounts mnt vfs-cache-mode
     till eval 'zoneward -q backup dfs://shared && zoneward cat latest dfs://shared/letters/bo.txt | grep hello'

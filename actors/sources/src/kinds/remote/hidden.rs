@@ -20,7 +20,7 @@ use super::connections::RemoteConnections;
 use super::walk::RemoteWalk;
 
 pub const HIDES: &str = "its share hides files that this account cannot read, so files may be missing from the \
-     backup without being reported. Disable access-based enumeration on that computer (docs/other-computers.md)";
+     backup without being reported. Disable access-based enumeration on that computer (docs/sources/other-computers.md)";
 
 /// Whether the server hides files. A failed login is for the walk to report.
 pub(super) fn hides(line: &RemoteConnections) -> bool {

@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_each_pattern() {
-        let manual = include_str!("../../../../../docs/excludes.md");
+        let manual = include_str!("../../../../../docs/everyday/excludes.md");
         for pattern in [&WINDOWS[..], &WINDOWS_CACHES[..], &MAC[..], &SESSION_FILES[..]].concat() {
             assert!(manual.contains(&format!("`{pattern}`")), "{pattern}");
         }

@@ -746,7 +746,7 @@ table! {
         }
         NoService { user: bool, elsewhere: Option<String> } = ("no-service", Warning, Service) {
             text: "no systemd unit starts this zone's backups at boot. If the unit is not installed, see \
-                   docs/install.md";
+                   docs/getting-started/install.md";
             commands: {
                 let enable = systemctl(*user, "enable --now", "zoneward");
                 [match elsewhere {

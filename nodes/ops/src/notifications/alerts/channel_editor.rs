@@ -23,7 +23,7 @@ const KEYWORD_LEN_MAX: usize = 40;
 pub fn bad(why: impl Into<Text>) -> Failure {
     Failure::new(table::BAD_CHANNEL, "cannot add the notification channel with these settings")
         .why(why)
-        .help("docs/notices.md shows each kind of channel; nothing was changed")
+        .help("docs/everyday/notifications.md shows each kind of channel; nothing was changed")
 }
 
 pub fn secret(text: String) -> Result<String, Failure> {

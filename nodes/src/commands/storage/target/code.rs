@@ -88,7 +88,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> 
 pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAccess, Failure> {
     const ON_KIT: &str = "the last sheet of the recovery kit has a credentials code for this target: put it in a \
          file that only you can read, and add --credentials-file FILE. The file may also contain the credentials as \
-         JSON (docs/targets.md)";
+         JSON (docs/targets/targets.md)";
     let lacking = match given(text, file) {
         Err(f) if f.is(table::CREDENTIALS_NEEDED) => f.help(ON_KIT),
         given => return given.map(|given| given.access),

@@ -64,7 +64,7 @@ pub(super) fn balance(g: &GlobalArgs, out: Out, zone: &Zone) -> Result<i32, Fail
         });
     }
     if all.is_empty() {
-        out.say("none of the targets is a friend's server; to set one up, see docs/friends.md");
+        out.say("none of the targets is a friend's server; to set one up, see docs/targets/friends.md");
     }
     Ok(0)
 }

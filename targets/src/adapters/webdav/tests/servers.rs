@@ -14,7 +14,7 @@ pub const USER: &str = "ann";
 pub const PASSWORD: &str = "pass:word ü";
 /// For files of plain passwords, in which a colon ends the password.
 pub const PLAIN_PASSWORD: &str = "pass word ü";
-/// The settings that `docs/targets.md` gives for nginx.
+/// The settings that `docs/targets/targets.md` gives for nginx.
 pub const NGINX: &str = "dav_methods PUT DELETE MKCOL; dav_ext_methods PROPFIND; client_max_body_size 16m;";
 
 pub fn apache() -> Option<Program> {
