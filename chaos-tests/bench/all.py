@@ -59,7 +59,7 @@ ratio, or the figure if there is no ratio. Measure the build that is shipped: `c
 | machine | {machine} |
 | beside | {peers} |
 
-The other scripts of that folder answer narrower questions. Their figures stand with the [decisions](decisions/README.md) that they support.
+The other scripts of that folder answer narrower questions.
 """
 
 

@@ -1,5 +1,5 @@
 //! A target as text that one node shows, also as a QR code, and another reads: `zwt1-…`.
-//! `docs/dev/decisions/targets.md` has its bytes.
+//! `docs/dev/decisions.md` has its bytes.
 //!
 //! It carries the URL and the server's identity, and credentials only on request. A checksum detects typing errors.
 

@@ -1,5 +1,5 @@
 //! Ransomware encrypts, empties or renames files over hours or weeks, so no single backup need have all of them intact.
-//! This module finds those *corrupted* files, and the newest good version of each (decision 0390).
+//! This module finds those *corrupted* files, and the newest good version of each.
 //!
 //! The packer notes the [profile](zoneward_sectors::ransomware::content_profile) of each file in its catalog, so no
 //! stored content is read here. [`in_changes`] is cheap, and checks each backup and recovery point. [`in_history`]

@@ -1,6 +1,6 @@
 //! Forgetting a backup frees little space by itself, because one sector mixes the content of many backups and is never
 //! changed. A *prune* is the garbage collection: it copies the live content out of sectors that are mostly dead, or
-//! small, so that these can be deleted (decision 0032). Content is dead if the catalog of no kept checkpoint names it.
+//! small, so that these can be deleted. Content is dead if the catalog of no kept checkpoint names it.
 //!
 //! `runs` groups the layers of the kept catalogs, `choice` picks the sectors to empty, and [`rewrite`] moves their
 //! content. This file has what they share: the result of the choice ([`PrunePreview`]), and the rules for catalogs that

@@ -1,7 +1,7 @@
 //! Answers queries about stored files: what a folder held, where a name occurs, which versions a file has.
 //!
 //! Reading whole catalogs of many checkpoints for that is too slow. So each catalog part gets an index, after a long
-//! backup or at the first query (decision 0069). The index is only a cache: each answer must equal that of
+//! backup or at the first query. The index is only a cache: each answer must equal that of
 //! [`crate::tree`] over the whole catalogs. Answers cover only backups, unless the history is made
 //! [`History::with_moments`].
 //!

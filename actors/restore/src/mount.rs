@@ -1,4 +1,4 @@
-//! Presents checkpoints as the read-only file system of a mount (decision 0031). The kernel asks by inode number, and a
+//! Presents checkpoints as the read-only file system of a mount. The kernel asks by inode number, and a
 //! table of all inodes would grow with the number of files.
 //!
 //! So an inode number encodes its entry: the high bits name a tree, and the low bits a row of its catalogs. Each source

@@ -1,4 +1,4 @@
-//! The last resort, when catalogs or zone metadata are destroyed and a restore cannot find the files (decision 0341).
+//! The last resort, when catalogs or zone metadata are destroyed and a restore cannot find the files.
 //! Sectors hold tar streams, so each file that is entirely in one can still be extracted by its member's name.
 //!
 //! Sectors are read newest first, and the first version of a path wins. Those whose time is destroyed come last. A

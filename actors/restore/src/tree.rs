@@ -5,7 +5,7 @@
 //! The source that scanned a path last is *authoritative* for it: it decides the content, or that the path is gone
 //! ([`speaks_for`]). A source did not scan a path that it excludes. For an unreadable path it holds its earlier
 //! version. Catalogs do not record their patterns: a path in a catalog was scanned, and the current patterns apply to
-//! the rest. In doubt, the older file is shown rather than none (decision 0043).
+//! the rest. In doubt, the older file is shown rather than none.
 
 pub(crate) mod dates;
 mod entries;

@@ -1,6 +1,5 @@
 //! Ransomware corrupts files over hours or days, while people keep working on others. A rollback to one backup would
-//! lose that work. An undo gives each corrupted file its newest good version, and leaves all other files alone
-//! (decision 0390).
+//! lose that work. An undo gives each corrupted file its newest good version, and leaves all other files alone.
 //!
 //! The attack continues after the last backup, so a folder of this node is examined as it is now. The good versions
 //! become a private checkpoint, which the usual restore reads. The *leftover* of a file, often under a new name, is

@@ -1,4 +1,4 @@
-//! The sanity checks (decision 0300). A source can be read without an error and still be wrong: its disk is not
+//! The sanity checks. A source can be read without an error and still be wrong: its disk is not
 //! mounted, its server was reinstalled, or it is not restored on a new node yet. Backups of it would push the good ones
 //! out of retention.
 //!

@@ -1,5 +1,5 @@
 //! Raft assumes that a node never forgets a vote or an entry. A node whose store is damaged, empty or an old copy has
-//! forgotten some, so it must not take part. It first *refetches* the state from the other nodes (decision 0136).
+//! forgotten some, so it must not take part. It first *refetches* the state from the other nodes.
 //!
 //! The node sends bootstrap requests until the leader offers a snapshot. That is checked against the owner's roster in
 //! `known.json`, written to a new store, and renamed into place. A note in the state directory keeps the old store out

@@ -1,5 +1,5 @@
 //! A zone can split into two histories (a *fork*), as when it is recovered while old nodes still run. A copied disk can
-//! also make two machines run as one node (decision 0138).
+//! also make two machines run as one node.
 //!
 //! This file collects the signs of both that this node has seen, and its report carries them to the others. While any
 //! reachable node reports a fork, no copy is deleted and no offline backup is adopted.

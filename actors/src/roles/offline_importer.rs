@@ -1,4 +1,4 @@
-//! Keeps a node backed up while it has no quorum, such as a laptop on a trip (decision 0137).
+//! Keeps a node backed up while it has no quorum, such as a laptop on a trip.
 //!
 //! Without a leader for five minutes, the node runs its schedules on a private copy of the state. Each such *offline
 //! backup* leaves a record on the targets. With a quorum, this actor searches the targets for the records of all nodes,

@@ -1,4 +1,4 @@
-//! The zone's own *store* offers S3 buckets on the disks of its devices (decision 0192). The program Garage, the
+//! The zone's own *store* offers S3 buckets on the disks of its devices. The program Garage, the
 //! *engine*, holds the objects. This service runs it, configures it from the zone's state, and counts the copies
 //! itself.
 //!

@@ -1,4 +1,4 @@
-//! Keeps the state directory's caches from filling the disk (decision 0414).
+//! Keeps the state directory's caches from filling the disk.
 //!
 //! Each backup adds catalog parts to `catalogs/`, and searches add their indexes. So the caches have a budget.
 //! [`store`] is the only writer of that folder, and [`trim`] evicts from it. The chunk index and the block hashes count

@@ -1,4 +1,4 @@
-//! The record of each node: its own settings, and after its loss, the list of things to restore (decision 0330).
+//! The record of each node: its own settings, and after its loss, the list of things to restore.
 //!
 //! Some settings only the node itself may change, so they are outside the zone's state, and would be lost with the
 //! node. So nodes pass these records to each other, and the zone metadata has them all. Records travel only by merging,

@@ -1,4 +1,4 @@
-//! Detects the disks and sites of targets and sources (decisions 0057 and 0061).
+//! Detects the disks and sites of targets and sources.
 //!
 //! A copy on the source's own disk, or in the same building, is lost with the source. The zone's safety rating must
 //! reflect that without asking users. So each node examines its targets and sources, and caches the findings of all

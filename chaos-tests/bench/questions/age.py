@@ -97,7 +97,7 @@ def age(bench: Bench) -> Iterator[Row]:
     A zone with 1,000 real backups stands beside one with 100. Each has 20 sources of ten small files, and no rules. A backup reads four
     sources, and one file has changed. What it sends is the average over the later half of the backups. Memory is the peak, and a daemon's
     costs are added to the command's. The idle daemon is measured once, from 90 s after its last work. A typed command
-    [loads the whole state](decisions/cluster.md#0400). So the bytes that are read have no goal, and short commands miss their goal for CPU time.
+    loads the whole state. So the bytes that are read have no goal, and short commands miss their goal for CPU time.
     """
     few = bench.scaled(100, least=3)
     young = AgedZone(bench, few)

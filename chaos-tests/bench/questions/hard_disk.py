@@ -135,7 +135,7 @@ def hard_disk(bench: Bench) -> Iterator[Row]:
     count 10 ms, bytes count at 150 MB/s, and the busiest disk decides. Each step runs once, with a cold cache, on 3,000 small files of
     about 32 KiB, or 4 large ones of about 48 MiB. Twelve nights change 3 % of the small files each, or 100 blocks of one large file. The
     prune may leave no waste, so it rewrites a whole sector for one changed file. The goal is set against the better of restic and
-    BorgBackup. [Prefetching](decisions/sources.md#0439) has the costs.
+    BorgBackup.
 
     A busy machine or a slow build adds to the counts of every tool, because ext4 commits its journal every five seconds.
     """

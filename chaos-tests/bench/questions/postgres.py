@@ -56,7 +56,7 @@ def postgres(bench: Bench) -> Iterator[Row]:
     """PostgreSQL
 
     One table and its two indexes have 1 GiB. pgBackRest has two processes, zstd and a cipher. No drill follows. Each step runs once, and each copy's
-    rows are compared. [Bases](decisions/sources.md#0182) has the costs.
+    rows are compared.
     """
     live = Server(bench.ram / "live")
     nas = Device(bench.program, bench.ram / "nas", "env", f"TMPDIR={bench.ram}")

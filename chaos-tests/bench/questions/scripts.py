@@ -22,7 +22,6 @@ def machine(bench: Bench) -> Iterator[Row]:
 
     86 MB of a disk of 8 GiB change, which is 1 %, in writes of 4 to 64 KiB. QEMU counts the bytes that are read. The same number of
     bytes changes in disks of 2 and 20 GiB. Each round is a further day, and the last stored disk is compared.
-    [Grains](decisions/sources.md#0371) has the costs.
     """
     script = (TOP / "chaos-tests/system/guests.sh", bench.program, "/dev/null", "changes")
     usual, small, large = (bench.scaled(gib) for gib in (8, 2, 20))
@@ -40,7 +39,6 @@ def bucket(bench: Bench) -> Iterator[Row]:
     """A bucket as a source
 
     Garage serves 16 objects of 256 MiB of noise, on the same cores. rclone has 32 transfers. One run.
-    [Buckets](decisions/sources.md#0153) has the costs.
     """
     said = run("env", f"TMPDIR={bench.ram}", TOP / "chaos-tests/bench/bucket_speed.sh", bench.program, "16", str(bench.scaled(256 << 20)))
     ours, theirs = (numbers(f"first, {tool}: # s.* # KiB", said) for tool in ("zoneward", "rclone"))
@@ -52,7 +50,7 @@ def days(bench: Bench) -> Iterator[Row]:
     """Small changes in large files
 
     Each day, an image of 128 MiB gets 1 % of new bytes in writes of 4 to 64 KiB. The bucket is `rclone serve s3` behind a line of 30 ms
-    and 500 Mbit/s, and is read once. The prune keeps three backups. Costs: [patches](decisions/format.md#0140).
+    and 500 Mbit/s, and is read once. The prune keeps three backups.
     """
     last = bench.scaled(200, least=31)
     sizes = ("--days", str(last), "--mib", str(bench.scaled(128, least=16)))
@@ -70,7 +68,7 @@ def photos(bench: Bench) -> Iterator[Row]:
     """A folder of photos
 
     Chromium opens a folder of 5,000 photos of 3 MiB from a `camera`, until all tiles on the screen are there. The 100 `edited` ones have no
-    Exif thumbnail, so [each is fetched and decoded whole](decisions/interfaces.md#0360). The daemon is new, and the target is on a real disk
+    Exif thumbnail, so each is fetched and decoded whole. The daemon is new, and the target is on a real disk
     and not in the page cache. The browser shares the cores.
     """
     script = (sys.executable, "-B", TOP / "nodes/tests/browser/photos_bench.py", bench.program, "--photos", str(bench.scaled(5000, least=20)))

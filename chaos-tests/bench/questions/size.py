@@ -89,7 +89,7 @@ def size(bench: Bench) -> Iterator[Row]:
 
     A zone with 300,000 tiny files stands beside one with 30,000. A folder has 100 files, and on each of 17 nights one file changes.
     Memory is the peak. After the fire, `recover --state-only` has made a new home, so all that the restore needs comes from the target.
-    Jobs that [seek](decisions/restore.md#0410) have a goal. A typed backup scans all files and `check` reads all lists, so those have none.
+    Jobs that seek in the catalog have a goal. A typed backup scans all files and `check` reads all lists, so those have none.
     """
     few = bench.scaled(30_000, least=PER_FOLDER)
     small = SizedZone(bench, few)

@@ -73,8 +73,7 @@ def ways(bench: Bench) -> Iterator[Row]:
 
     Eight files have 768 MiB that do not compress. A gigabit line would take 6.4 s for them. A plain backup has one target and no daemon.
     The borrower is a second device that does not see the disk, and shares the cores with the first. No way may get slower than in the
-    release that `--before` names. The two programs take turns, and the goal allows 15 % for noise. Costs:
-    [borrowing](decisions/targets.md#0055), [two targets](decisions/format.md#0071), [the mount](decisions/restore.md#mount).
+    release that `--before` names. The two programs take turns, and the goal allows 15 % for noise.
     """
     source = films(bench.ram / "films", bench.scaled(768))
     for _ in range(2 * bench.rounds - 1):
@@ -93,7 +92,7 @@ def line(bench: Bench) -> Iterator[Row]:
     """Over a long line
 
     A relay in front of a target server adds 30 ms to each round trip, and allows 500 Mbit/s for all connections together. 384 MiB
-    move, once. [Long lines](decisions/targets.md#0065) has the costs, and other kinds of target.
+    move, once.
     """
     mib = bench.scaled(384)
     source = films(bench.ram / "films", mib)

@@ -2,7 +2,7 @@
 //!
 //! A leader can write any membership, so the membership alone proves nothing. A node that was offline may lack the
 //! roster that admits its new leader. So it also accepts a newer one from any member, and checks the signature itself.
-//! If it knows no remaining member, a newcomer presents that roster in a bootstrap request (decision 0135).
+//! If it knows no remaining member, a newcomer presents that roster in a bootstrap request.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Bootstrap requests, from a node that cannot get a link: a newcomer that this node does not know (decision 0135), or
-//! a member that has lost its state (decision 0136). The transport authenticates the caller's key.
+//! Bootstrap requests, from a node that cannot get a link: a newcomer that this node does not know, or
+//! a member that has lost its state. The transport authenticates the caller's key.
 
 use std::collections::BTreeMap;
 

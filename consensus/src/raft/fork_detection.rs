@@ -1,4 +1,4 @@
-//! Forks: a leader compares its log with a node's before it sends any entry (decision 0138).
+//! Forks: a leader compares its log with a node's before it sends any entry.
 //!
 //! Raft treats two entries with one id as equal. A voter that was rolled back to an earlier state writes other entries
 //! under ids that it has used. A true leader has every entry that any node applied, so comparing the log's end is

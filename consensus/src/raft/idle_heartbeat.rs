@@ -1,4 +1,4 @@
-//! An idle leader sends heartbeats rarely, and announces that (decision 0139).
+//! An idle leader sends heartbeats rarely, and announces that.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node that reaches a voter, but not the leader, asks that voter to take over (decision 0138).
+//! A node that reaches a voter, but not the leader, asks that voter to take over.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A node that may have lost a vote or an entry gets a new store from the leader (decision 0136).
+//! A node that may have lost a vote or an entry gets a new store from the leader.
 //!
 //! The node takes no part in raft meanwhile. The leader first commits an entry, so a majority of the *others* has
 //! confirmed that it leads, and that its log has everything that counts. A snapshot from after that entry covers all

@@ -1,4 +1,4 @@
-//! Lets the polling loops of an idle node sleep (decision 0436).
+//! Lets the polling loops of an idle node sleep.
 //!
 //! A node has many loops that poll for work several times a second. While it is idle, they all wait for one slow timer,
 //! or until something wakes the node. Only the election watchdog enters idle mode. A missed event delays work by one

@@ -1,4 +1,4 @@
-//! The pages of `zoneward assistant`, for the tasks that need the owner's passphrase or the 24 words (decision 0193).
+//! The pages of `zoneward assistant`, for the tasks that need the owner's passphrase or the 24 words.
 //!
 //! They are no part of the console. The command has their handlers, and serves them from its own process.
 

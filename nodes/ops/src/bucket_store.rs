@@ -1,4 +1,4 @@
-//! Operations on the zone's own store: S3 buckets on the disks of its nodes (decision 0192).
+//! Operations on the zone's own store: S3 buckets on the disks of its nodes.
 //!
 //! They change the state. The daemons reconcile the engines, and [`settle`] waits for that.
 

@@ -24,7 +24,7 @@ use crate::errors::{Failure, table};
 pub type NodeReports = Arc<BTreeMap<NodeId, NodeReport>>;
 
 /// Who requests a change. A token's scopes apply to the whole zone, but a node's files and network are open only to
-/// callers that were authorized on that node (decision 0101).
+/// callers that were authorized on that node.
 #[derive(Clone, Copy, Debug)]
 pub enum Caller {
     /// A command that was run on this node.
@@ -96,7 +96,7 @@ impl<'a> OpContext<'a> {
         Self { caller, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
     }
 
-    /// Refuses a token that was not created on this node with `--setup` (decision 0101).
+    /// Refuses a token that was not created on this node with `--setup`.
     pub fn require_setup(&self) -> Result<(), Failure> {
         match self.caller {
             Caller::Typed | Caller::Browser => Ok(()),

@@ -5,7 +5,7 @@
 //! request, word its warnings, and propose the commands; the state machine has the last word.
 //!
 //! One stolen device must not be able to erase the history. So a request that shortens the grace period needs the
-//! owner's signature, and rules that keep less wait for it (decision 0391).
+//! owner's signature, and rules that keep less wait for it.
 
 pub mod erase;
 mod forget;

@@ -1,5 +1,5 @@
 //! Creates JPEG thumbnails of stored pictures. Their bytes are untrusted, so the daemon never decodes one: it starts
-//! itself as a [`child`], which drops its privileges before it reads its input (decision 0360).
+//! itself as a [`child`], which drops its privileges before it reads its input.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[macro_use]

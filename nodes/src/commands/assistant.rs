@@ -1,4 +1,4 @@
-//! `assistant`: the commands that need the owner, with a browser instead of the terminal (decision 0193).
+//! `assistant`: the commands that need the owner, with a browser instead of the terminal.
 //!
 //! Each task runs its operation or its command in this process. So the daemon never gets the passphrase or the 24
 //! words.

@@ -1,7 +1,7 @@
 //! `config`: people keep a server's set-up in a file, and a tool applies it again and again. So the file must say all
 //! that the commands can say, and applying it must do only what is missing.
 //!
-//! A table of the file is a command, and its keys are that command's options (decision 0465). The zone's state stays
+//! A table of the file is a command, and its keys are that command's options. The zone's state stays
 //! the truth: the file is read only when somebody applies it.
 //!
 //! | module | holds |

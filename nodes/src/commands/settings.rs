@@ -1,4 +1,4 @@
-//! Writes changed settings to the targets if no daemon does (decision 0331).
+//! Writes changed settings to the targets if no daemon does.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `up.lock` tells commands whether a daemon is worth waiting for (decision 0068).
+//! `up.lock` tells commands whether a daemon is worth waiting for.
 //!
 //! `up` holds the lock while it starts, serves and stops. For the gap between two processes, the file holds the time
 //! until which the next one is expected.

@@ -1,4 +1,4 @@
-//! The only place that starts other programs (decision 0471).
+//! The only place that starts other programs.
 //!
 //! A child could read our secrets from its environment, hang for ever, or go on after we were killed. So each way to
 //! start one sets its variables, puts it into a process group of its own, and says who ends it:

@@ -1,5 +1,5 @@
 //! A database or a disk image changes in a few scattered places, and whole chunks would store far more than that. Block
-//! hashes are a local cache that tells which 4 KiB of a large file changed since its last backup (decision 0140).
+//! hashes are a local cache that tells which 4 KiB of a large file changed since its last backup.
 //!
 //! A cache file has one hash for each block of each extent, in the order of the extents. It is named after their mark.
 //! A hash covers the extent's fingerprint, the block's position in the extent, and the block's bytes. So a match proves

@@ -1,5 +1,5 @@
 //! A restore must not destroy a file that exists only on the disk. So a file that is in the way, and that no checkpoint
-//! is known to hold, is put aside (decision 0042).
+//! is known to hold, is put aside.
 //!
 //! It is renamed, never copied, into the *kept folder* `.zoneward-kept-DATE` at the top of the restore, under its own
 //! path. If that is impossible (another file system, no permission), the kept folder is as near to the top as possible.

@@ -1,4 +1,4 @@
-//! Creates an entry whose name is taken. This is where a restore can destroy a user's file (decision 0042).
+//! Creates an entry whose name is taken. This is where a restore can destroy a user's file.
 //!
 //! If old files are kept, the new entry is created under a temporary name, and renamed when it is complete. So a failed
 //! or interrupted restore leaves the old one. The rename replaces the old entry only if a checkpoint holds it, or if an

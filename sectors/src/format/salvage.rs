@@ -1,5 +1,5 @@
 //! The last resort when catalog, index and seek table are lost: finds the tar members of a raw sector by reading it
-//! from its start (decision 0341).
+//! from its start.
 //!
 //! A destroyed segment leaves a *gap*. Behind it, the search goes on at the next zstd frame, and then at the next tar
 //! header. But that header may be inside a tar file that the user had stored, and carry the name of a real file. So

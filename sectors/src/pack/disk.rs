@@ -1,5 +1,5 @@
 //! A disk is too large to read whole for each backup. So only the ranges that hold data are read, and of those only the
-//! grains that may have changed (decision 0175).
+//! grains that may have changed.
 //!
 //! The disk is passed along its former extents. An extent that the disk reports as unchanged is kept without being
 //! read. All else is read and goes to the patcher, and ranges of zeros become holes. A wrong report would keep stale

@@ -1,5 +1,5 @@
 //! A large file that is written in place changes in a few blocks, and storing their whole chunks again would waste much
-//! space. So it is compared with its former content, position by position, by block hashes (decision 0140).
+//! space. So it is compared with its former content, position by position, by block hashes.
 //!
 //! Unchanged runs name the former extents, or parts of them. Changed runs go to the chunker like any new data, so
 //! content that has moved is still found by the index.

@@ -1,5 +1,4 @@
-//! Describes the content of each file that is read, so that ransomware can be detected from catalogs alone
-//! (decision 0390).
+//! Describes the content of each file that is read, so that ransomware can be detected from catalogs alone.
 //!
 //! A description has two parts: the [kind](ContentKind) of content, and a [profile] of where the file holds random
 //! data. Neither proves anything by itself, because many files always look random. [`crate::ransomware::detection`]

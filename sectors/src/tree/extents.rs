@@ -1,5 +1,4 @@
-//! A file's content is a list of extents, and a huge file has millions of them. Memory must not depend on a file's size
-//! (decision 0141).
+//! A file's content is a list of extents, and a huge file has millions of them. Memory must not depend on a file's size.
 //!
 //! So a [`ExtentsBuilder`] spills the beginning of a long list to a temporary file. The totals, the content hash and
 //! the set of sectors stay in memory, and only iterating reads the file. A spilled list must give the same answers as

@@ -1,4 +1,4 @@
-//! Runs rclone as a server on a socket that only this user can open (decision 0352).
+//! Runs rclone as a server on a socket that only this user can open.
 //!
 //! As a target it serves WebDAV, and [`crate::WebDavTarget`] does the rest. As a source it serves [`files`].
 

@@ -1,4 +1,4 @@
-//! The files of a Windows share. No other module names the library (decision 0351).
+//! The files of a Windows share. No other module names the library.
 //!
 //! Its own calls map characters in names, which Samba does not map back, and hide a change during a read. So the
 //! requests are made here, and the library signs, sends and parses them.

@@ -2,7 +2,7 @@
 //! remedy.
 //!
 //! Windows and macOS announce themselves as `NAME.local` by mDNS. A server often has no resolver for that, and a static
-//! program cannot load one. So such a name is asked for here, if the system does not know it (decision 0455).
+//! program cannot load one. So such a name is asked for here, if the system does not know it.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, SocketAddrV6, ToSocketAddrs};

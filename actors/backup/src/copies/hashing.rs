@@ -1,5 +1,5 @@
 //! Hashing each byte three times costs much of a backup's processor time. This file says which of those hashes a zone
-//! may skip when it stores a sector (decision 0071).
+//! may skip when it stores a sector.
 
 use zoneward_model::records::State;
 use zoneward_sectors::format::sector_writer::SkippedHashing;

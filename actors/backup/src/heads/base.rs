@@ -1,4 +1,4 @@
-//! Most system sectors hold only a delta from a full one, their *base* (decision 0402). If the base is lost, no such
+//! Most system sectors hold only a delta from a full one, their *base*. If the base is lost, no such
 //! head can be recovered.
 //!
 //! Hundreds of heads may depend on one base, and a zone without a daemon audits nothing. So the base is probed before

@@ -1,5 +1,5 @@
 //! Imports backups that were made outside the zone's log: offline backups, and those of a history that a node has
-//! abandoned (decision 0137).
+//! abandoned.
 //!
 //! They are found as [records](super::offline_record) on the targets, or in a state saved in a state directory. The
 //! rules in [`zoneward_model::planning::offline_backup::import`] turn each into commands. This module first checks

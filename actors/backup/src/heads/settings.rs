@@ -1,5 +1,5 @@
 //! Settings reach the targets with the system data of a backup. A change between two backups would be lost with the
-//! nodes, so this module detects it and writes system data without a backup (decision 0331).
+//! nodes, so this module detects it and writes system data without a backup.
 //!
 //! The second half of a system sector's id is a keyed hash of the settings in it. So each node can tell from the state
 //! alone whether the targets have the current ones, at any feature level. The hash must cover nothing that the zone's

@@ -46,7 +46,7 @@ use crate::heads::system_tar::{StateMember, SystemTarWriter};
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
-/// The format of a system sector's index. The rescue scripts of releases up to 0.4.0 refuse it (decision 0380).
+/// The format of a system sector's index. The rescue scripts of releases up to 0.4.0 refuse it.
 const INDEX_FORMAT: u32 = 2;
 
 /// Packs the zone's state into a system sector on the first target.

@@ -1,5 +1,5 @@
 //! A target may silently lose or change a copy. So daemons *audit* copies: they verify some or all of their bytes, and
-//! report to the zone, which rebuilds the bad ones (decision 0029). This module does one batch of [`Work::Audit`], and
+//! report to the zone, which rebuilds the bad ones. This module does one batch of [`Work::Audit`], and
 //! reports it in one `Audited` command under the audit's lease. If the node dies, the leader ends its lease and another
 //! node audits the copies. Nothing of a copy is kept.
 //!

@@ -1,4 +1,4 @@
-//! A dump tool's exit code proves little, so a database's own node drills its backups automatically (decision 0310).
+//! A dump tool's exit code proves little, so a database's own node drills its backups automatically.
 //! This module finds the due drills and runs them. The daemon and `backup` share it.
 //!
 //! The test instance runs beside the live server and must not harm it. So a watchdog stops the drill if memory runs

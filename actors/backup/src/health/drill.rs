@@ -1,5 +1,5 @@
 //! Intact bytes do not prove that the backup of a database server or a machine works. A *drill* does: it starts a test
-//! instance from the backup, tests it, and removes it (decision 0144).
+//! instance from the backup, tests it, and removes it.
 //!
 //! A backup that fails its drill is a finding. A node that cannot run the drill is an error, and must not count against
 //! the backup.

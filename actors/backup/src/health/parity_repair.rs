@@ -1,5 +1,5 @@
 //! A target's folder repairs bad blocks from parity on each read, so the reader sees no error, and a dying disk would
-//! go unnoticed (decision 0340). This module asks targets which files they have repaired, and has them rewritten. It
+//! go unnoticed. This module asks targets which files they have repaired, and has them rewritten. It
 //! records those files in the state directory, so that the disk is shown as suspect.
 //!
 //! None of this is in the zone's state: only the node that learned of the damage knows it.

@@ -1,5 +1,5 @@
 //! A restore or a download that finds a bad copy simply uses another, and the zone would keep relying on the bad one.
-//! So readers note such copies as *suspects*, and this module reports them to the zone (decision 0113).
+//! So readers note such copies as *suspects*, and this module reports them to the zone.
 //!
 //! The failed part is read once more, and judged as in an audit. So neither a network fault nor an unplugged disk marks
 //! a copy as damaged.

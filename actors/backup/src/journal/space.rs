@@ -1,5 +1,5 @@
 //! A journal can fill a target, and its compaction needs that space again. Then no backup can be stored, and forgetting
-//! old ones does not help: the pending recovery points build on the newest. This module resolves that (decision 0316).
+//! old ones does not help: the pending recovery points build on the newest. This module resolves that.
 //!
 //! A prune with the owner's consent also allows abandoning those points, for one day of trusted time and until the
 //! source is read again. The backup then comes first: senders leave the freed space to it, and it deletes its node's

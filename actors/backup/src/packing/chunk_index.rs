@@ -3,7 +3,7 @@
 //!
 //! A node indexes only its own sources: another node's catalogs may take gigabytes, so
 //! [that node is asked](super::remote_index) instead. Of its own it reads only the layers
-//! that name a sector which the index does not cover (decision 0412). A missing chunk only costs space. A chunk in a
+//! that name a sector which the index does not cover. A missing chunk only costs space. A chunk in a
 //! sector without a copy would cost data, so the index is opened without those.
 
 use std::collections::BTreeSet;

@@ -1,5 +1,5 @@
 //! Each backup adds a layer to a source's catalog, and a reader holds one part of every layer in memory. So the chain
-//! must stay short, but resending the whole file list is costly (decision 0412).
+//! must stay short, but resending the whole file list is costly.
 //!
 //! A backup that finds a long chain also writes its last layers as one, by size-tiered compaction. That layer must be
 //! exactly equivalent to them. The backup's own changes stay a separate layer, after the merged one. A full catalog is

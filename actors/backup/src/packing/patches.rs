@@ -1,6 +1,5 @@
 //! A large file that changes in a few blocks, such as a disk image, should cost only those blocks. So the state
-//! directory caches the block hashes of such files, and a backup stores the changed blocks as *patches* (decision
-//! 0140).
+//! directory caches the block hashes of such files, and a backup stores the changed blocks as *patches*.
 //!
 //! This file is the garbage collection of that cache.
 //! Hashes that are deleted too early cost space in the next backup, but no data.

@@ -1,5 +1,5 @@
 //! A backup stores files that ransomware has encrypted like any others, and retention would in time forget the good
-//! versions. So each packed source is checked, and a [`AlarmFinding`] makes the zone raise an alarm (decision 0390).
+//! versions. So each packed source is checked, and a [`AlarmFinding`] makes the zone raise an alarm.
 //!
 //! There are two signs: [corrupted files](crate::ransomware), and a change of most files at once. A few corrupted files
 //! are only a hint, and the hints of a week add up. The search costs reads of catalogs, so it is skipped where the

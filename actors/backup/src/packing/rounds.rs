@@ -1,5 +1,4 @@
-//! A computer that may go to sleep must send its documents before its videos, but a layer is in path order (decision
-//! 0450).
+//! A computer that may go to sleep must send its documents before its videos, but a layer is in path order.
 //!
 //! So a source may split its changes into rounds. Each round has its own layer, and no path is in two of them.
 

@@ -1,5 +1,5 @@
 //! An interruption loses the open sector, and on a slow connection that could be hours of upload. So a sector is sealed
-//! early once it has been open for ten minutes (decision 0123).
+//! early once it has been open for ten minutes.
 //!
 //! It must have a minimum length too, because each sector costs records in the state.
 

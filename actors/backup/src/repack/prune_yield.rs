@@ -1,5 +1,4 @@
-//! A prune can take days, and backups must not wait that long. So a prune gives way to them between two sectors
-//! (decision 0416).
+//! A prune can take days, and backups must not wait that long. So a prune gives way to them between two sectors.
 //!
 //! In a daemon it pauses while the packer works. Without one it holds the state directory's lock, so it must stop and
 //! resume later. Further file locks serve as flags between the processes: they tell a backup that waiting is

@@ -1,6 +1,6 @@
 //! A restore or a drill reads by the state that it began with, so it may need a sector that has been freed since. While
 //! such a command runs on any node, the zone begins no automatic prune, and deletes no file that a prune or `forget`
-//! has freed (decision 0315).
+//! has freed.
 //!
 //! Each such command holds a shared file lock on the state directory's folder of catalogs. The lock ends with its
 //! process, so a crash leaves nothing to clean up.

@@ -3,7 +3,7 @@
 //! synthetic backup only merges the layers of the newest backup. All chains change at once, when the checkpoint of this
 //! work is stored, after its copies are made. So interrupted work has changed no backup.
 //!
-//! An interrupted prune continues each layer after its last sealed line (decision 0416). Backups run meanwhile, and may
+//! An interrupted prune continues each layer after its last sealed line. Backups run meanwhile, and may
 //! refer to content that it counted as dead. So it rewrites their layers too. Safety does not depend on that: the state
 //! frees only sectors that no layer names.
 

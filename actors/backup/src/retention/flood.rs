@@ -1,6 +1,5 @@
 //! A rule such as "keep the last 10" keeps a short history if many backups come at once, and anybody on a node can make
-//! them. This module detects such a flood, so that the owner is alerted in time to undelete the old backups (decision
-//! 0392).
+//! them. This module detects such a flood, so that the owner is alerted in time to undelete the old backups.
 //!
 //! It changes nothing: the retention policy still applies. Forgotten backups stay in the state for their grace period,
 //! so the policy can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use

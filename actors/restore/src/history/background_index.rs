@@ -1,7 +1,7 @@
 //! Indexes long catalogs after a backup, so that the first search need not wait for that.
 //!
 //! It also frees space in the state directory. The local copies of catalogs of patched files grow with each version, so
-//! old ones are replaced by their much smaller index (decision 0140). A local copy is deleted only if two stored copies
+//! old ones are replaced by their much smaller index. A local copy is deleted only if two stored copies
 //! exist, and never while the newest or a running backup uses its layer.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Computes how long a checkpoint, and so a version of a file, will be kept (decision 0121).
+//! Computes how long a checkpoint, and so a version of a file, will be kept.
 //!
 //! The retention policy only says what is kept today. This file turns each of its reasons into the earliest date at
 //! which it can end. That date is a promise: no checkpoint may be deleted before it, however often backups are made.

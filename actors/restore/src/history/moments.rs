@@ -1,5 +1,4 @@
-//! Adds the recovery points of continuous folders to the history, so that users find versions which no backup saw
-//! (decision 0305).
+//! Adds the recovery points of continuous folders to the history, so that users find versions which no backup saw.
 //!
 //! Older points are in compactions. A compaction is a catalog, so it is read through an index like a backup. Newer ones
 //! are in journals, of which only the catalog lines are read. An unreadable compaction or record must not hide the

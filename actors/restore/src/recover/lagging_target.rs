@@ -1,6 +1,5 @@
 //! A slow target gets the newest head before it has all sectors of the newest backup. Its head then says, for each
-//! source that lags, which backup is complete there. A recovery from such a target must fall back to those backups
-//! (decision 0423).
+//! source that lags, which backup is complete there. A recovery from such a target must fall back to those backups.
 //!
 //! The recovered state gets one more checkpoint, with the newest complete backup of each such source. So `latest`, the
 //! loading of databases and the next backup need not know of the backlog. The newer backups keep their numbers. Damage

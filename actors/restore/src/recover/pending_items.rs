@@ -1,5 +1,5 @@
 //! Restored folders are only a part of a lost node. Its databases, containers, mirrors, users and consent must be
-//! restored too, and the user needs a checklist of them (decision 0330).
+//! restored too, and the user needs a checklist of them.
 //!
 //! That list is not stored. It is computed from the zone's state, the node records, and what this node sees. A row ends
 //! when its item is found restored, by whatever command, or when the user abandons it.

@@ -1,4 +1,4 @@
-//! Ends a split brain: two parts of a zone have gone on separately, and each has made backups (decision 0138).
+//! Ends a split brain: two parts of a zone have gone on separately, and each has made backups.
 //!
 //! One history is kept, usually the one that the targets show. It adopts the backups of the other one, and the targets
 //! that hold them. This node becomes the only voter of a new generation. The others stay members, and put their own

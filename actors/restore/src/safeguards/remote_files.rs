@@ -1,7 +1,7 @@
 //! Files that were fetched from another computer have no owner on this one, and SMB and rclone give no modes either.
 //! Their catalogs say "only the daemon's user", so a share could not serve the restored files.
 //!
-//! So they inherit the owner and the permissions of the folder that they are restored into (decision 0461). They must
+//! So they inherit the owner and the permissions of the folder that they are restored into. They must
 //! never be more open than that folder, and a folder that anybody could have made passes nothing on.
 
 use std::ffi::{CStr, OsStr};

@@ -1,6 +1,6 @@
 //! Some folders have no modification time: the top of another computer's share, those of a cloud drive or a bucket, and
 //! those that only lead to a source. Catalogs hold 1970 for them, or lack them. Readers show the time of the backup
-//! instead (decision 0462).
+//! instead.
 //!
 //! The time of a local folder is never changed, because its 1970 is real and must be restored.
 

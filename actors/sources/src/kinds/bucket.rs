@@ -1,4 +1,4 @@
-//! An S3 bucket as a source (decision 0153). Objects become files, and their headers extended attributes.
+//! An S3 bucket as a source. Objects become files, and their headers extended attributes.
 
 mod compare;
 mod fetch;

@@ -1,4 +1,4 @@
-//! The kind of source that is another program's old backup (decision 0353).
+//! The kind of source that is another program's old backup.
 //!
 //! Its name is only a label, and is never read or allowed. The folder is known to this node alone: the command notes it
 //! in the state directory, and that note is the consent.

@@ -1,8 +1,8 @@
-//! The files of another computer or of a cloud drive as a source (decision 0350).
+//! The files of another computer or of a cloud drive as a source.
 //!
 //! A walk lists the folders, the comparison of local folders finds the changes, and a fetcher reads those ahead of the
 //! packer. The computer may fall asleep at any time, so files come in an order, and an interrupted backup leaves its
-//! work to the next (decision 0450).
+//! work to the next.
 
 pub mod access_test;
 mod connections;

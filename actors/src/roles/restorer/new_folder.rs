@@ -1,4 +1,4 @@
-//! The folder that a restore creates for itself (decision 0100).
+//! The folder that a restore creates for itself.
 //!
 //! It may be where another user can write, who could swap it for a link. So it is opened once, without following a
 //! link, and the restore reaches it through that descriptor only.

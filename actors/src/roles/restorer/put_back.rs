@@ -1,4 +1,4 @@
-//! Lets a user on one node restore files in place on another (decision 0190).
+//! Lets a user on one node restore files in place on another.
 //!
 //! The request travels over the link between the nodes, and becomes a restore in the other node's queue. That node
 //! accepts it only from a non-witness, and only if a user has allowed it there. The caller can see only in-place

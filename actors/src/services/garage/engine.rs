@@ -1,7 +1,7 @@
-//! Garage, the engine of the zone's own store: its program, its files and its admin API (decision 0192).
+//! Garage, the engine of the zone's own store: its program, its files and its admin API.
 //!
-//! All that Zoneward assumes about Garage is in this module. `docs/dev/decisions/store.md` lists each assumption with
-//! its source. The daemon's part is [`crate::services::garage`].
+//! All that Zoneward assumes about Garage is in this module. `docs/dev/decisions.md` lists each assumption with its
+//! source. The daemon's part is [`crate::services::garage`].
 
 pub(crate) mod admin;
 pub(crate) mod blocks;

@@ -1,4 +1,4 @@
-//! Finds paths in a catalog without reading all of it (decision 0410).
+//! Finds paths in a catalog without reading all of it.
 //!
 //! A catalog may list millions of files, and a restore or a mount may want one. The parts of a layer are in path order,
 //! so a binary search over their first paths leads to one part. A first path comes from the beginning of the cached

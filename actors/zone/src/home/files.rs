@@ -174,13 +174,13 @@ table! {
     STATS = "stats/", Then, len_max(256 * MIB), unsynced(), unreadable(Empty);
     /// A cache of how well each part of a sector is compressed. It has no names.
     SEEK_TABLES = "seek-tables.json", Then, len_max(256 * MIB), synced(), unreadable(Empty);
-    /// The plan of an unfinished prune, and an index of the content that it has moved (decision 0416).
+    /// The plan of an unfinished prune, and an index of the content that it has moved.
     PRUNE = "prune/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
-    /// Hashes of the tables of the settings file that were last applied here (decision 0467).
+    /// Hashes of the tables of the settings file that were last applied here.
     APPLIED_TABLES = "applied-tables.json", Then, len_max(4 * MIB), synced(), unreadable(Error);
-    /// The tables and keys that each settings file had when it was last applied here (decision 0467).
+    /// The tables and keys that each settings file had when it was last applied here.
     APPLIED_SETTINGS = "applied-settings.json", Then, len_max(16 * MIB), synced(), unreadable(Empty);
-    /// The files of each target that parity has mended (decision 0340).
+    /// The files of each target that parity has mended.
     REPAIRED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The id of a zone that a release up to 0.4.0 made here. Nothing reads it any more.
     NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
@@ -196,11 +196,11 @@ table! {
     CATALOGS = "catalogs/", Then, unsynced(), unreadable(Empty), initial();
     /// The chunk index, a cache with checksums, and temporary files.
     INDEX = "index/", Then, unreadable(Empty), initial();
-    /// A cache of block hashes and subchunk lists of files that are patched, with a folder for each source (decision 0140).
+    /// A cache of block hashes and subchunk lists of files that are patched, with a folder for each source.
     BLOCKS = "blocks/", Then, unsynced(), unreadable(Empty);
     /// The targets that take no long sectors, as last seen.
     SHORT_TARGETS = "short-targets.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);
-    /// A cache of each bucket's dialect (decision 0118).
+    /// A cache of each bucket's dialect.
     S3_DIALECTS = "lessons/", Then, len_max(64 * KIB), unsynced(), unreadable(Empty);
     /// A cache of the hashes of pieces of copies that the zone has no key to.
     PIECES = "pieces/", Then, unsynced(), unreadable(Empty);
@@ -210,13 +210,13 @@ table! {
     JOURNAL = "journal/", Then, synced(), unreadable(Empty);
     /// Lies in `journal/`: the bytes of each journal that each target has taken.
     JOURNALS_SENT = "journal/sent.json", WithFolder, len_max(MIB), unsynced(), unreadable(Empty);
-    /// A folder for each continuous database: the record of its slot, and its log, unencrypted, until a checkpoint has it (decision 0182).
+    /// A folder for each continuous database: the record of its slot, and its log, unencrypted, until a checkpoint has it.
     DATABASE_LOGS = "database-logs/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A record of each snapshot that must be removed, and of each command after a source that must run.
     SOURCE_SNAPSHOTS = "source-snapshots/", Then, len_max(64 * KIB), synced(), unreadable(Error);
     /// A record of each load into a live database server, until that has ended well or was undone.
     LOADS = "loads/", Then, len_max(MIB), synced(), unreadable(Empty);
-    /// A folder for each source on another computer: its last listing, and the encrypted beginnings of files that were cut (decision 0450).
+    /// A folder for each source on another computer: its last listing, and the encrypted beginnings of files that were cut.
     FETCHING = "fetching/", Then, len_max(8 * MIB), unsynced(), unreadable(Empty);
     /// An empty file for each SMB server that has encrypted, named by a hash of its address. It must do so from then on.
     ENCRYPTING_SERVERS = "encrypting-servers/", Then, synced();
@@ -226,9 +226,9 @@ table! {
     MACHINES = "machines/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A folder for each stream from standard input, with the socket that brings it to the packer.
     INPUTS = "inputs/", Then;
-    /// A folder for each source that has a mirror or its live folder here: commands, intent log and locks (decision 0150).
+    /// A folder for each source that has a mirror or its live folder here: commands, intent log and locks.
     MIRRORS = "mirrors/", Then, len_max(MIB), synced(), unreadable(Error);
-    /// The key, settings and records of this device's engine of the store, with the names of all objects and the content of small ones (decision 0192).
+    /// The key, settings and records of this device's engine of the store, with the names of all objects and the content of small ones.
     STORE = "store/", Then, len_max(16 * MIB), synced(), unreadable(Error);
     /// The address at which this device last served the store.
     STORE_API = "store/api.json", WithFolder, len_max(KIB), synced(), unreadable(Empty);
@@ -240,11 +240,11 @@ table! {
     ROLLBACK = "rollback.json", Then, len_max(1024 * MIB), synced(), unreadable(Error);
     /// A record of each restore that was requested through the REST API.
     RESTORES = "restores/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
-    /// The private state of this node's side backups, until the zone has adopted them (decision 0137).
+    /// The private state of this node's side backups, until the zone has adopted them.
     OFFLINE_STATE = "side.redb", Then, synced(), unreadable(Empty);
     /// `side.redb` while it is made.
     NEW_OFFLINE_STATE = "side.redb.new", Then, synced();
-    /// The state that a reunion replaced, until the zone has adopted its backups (decision 0138).
+    /// The state that a reunion replaced, until the zone has adopted its backups.
     FORMER_STATE = "former-state.json", Then, len_max(1024 * MIB), synced(), unreadable(Error);
     /// The node's key and certificate.
     NODE_IDENTITY = "secrets/node-identity", WithFolder, synced(), unreadable(Error), initial();
@@ -258,7 +258,7 @@ table! {
     CONSOLE_CODE = "secrets/console-code.json", WithFolder, len_max(64 * KIB), synced(), unreadable(Empty);
     /// The console's own key and certificate, in one file so that a crash cannot part them.
     CONSOLE_TLS = "secrets/console-tls.pem", WithFolder, synced(), unreadable(Error);
-    /// Each device's own settings, signed and sealed, and what is not back yet of the lost ones (decision 0330).
+    /// Each device's own settings, signed and sealed, and what is not back yet of the lost ones.
     DEVICE_RECORDS = "secrets/devices.json", WithFolder, len_max(3 * MIB), synced(), unreadable(Empty), initial();
     /// The folder of all secrets.
     SECRETS = "secrets/", Last, initial();
@@ -266,7 +266,7 @@ table! {
     ALLOWED_SOURCES = "allowed-sources", Last, len_max(8 * MIB), synced(), unreadable(Error), initial();
     /// The members that a joining node knew before it had the state.
     INTRODUCTION = "introduction.json", Last, len_max(MIB), synced(), unreadable(Error), initial();
-    /// The places where the nodes last found targets and sources (decision 0057).
+    /// The places where the nodes last found targets and sources.
     PLACES = "places.json", Last, len_max(16 * MIB), synced(), unreadable(Empty);
     /// Hashes of the logins on the last kit. They travel with the places.
     KIT_LOGINS = "kit-logins.json", Last, len_max(MIB), synced(), unreadable(Empty);
@@ -280,7 +280,7 @@ table! {
     ON_ROSTER = "on-roster", Last, synced(), unreadable(Error), initial();
     /// The nodes that no longer accept this one. It outlasts the daemon, which ends after a removal.
     REFUSED_BY = "refused-by.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
-    /// The other nodes and the roster, for a node whose state is lost (decision 0136).
+    /// The other nodes and the roster, for a node whose state is lost.
     KNOWN = "known.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
     /// Marks a state that is damaged or old, and says why there is no new one yet. Any content counts.
     REFETCHING = "refetching.json", Last, len_max(64 * KIB), synced();
@@ -300,11 +300,11 @@ table! {
     COUNTED = "counted.json", Last, len_max(KIB), synced(), unreadable(Empty);
     /// Proves that the 24 words were typed here, and names the targets of that kit.
     KIT_PROOF = "kit-proved.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
-    /// The activity log (decision 0103). It is shortened at half its limit.
+    /// The activity log. It is shortened at half its limit.
     ACTIVITY_LOG = "past.jsonl", Last, len_max(16 * MIB), unsynced(), unreadable(Empty);
     /// The troubles that were put off, and the backlog of the last days.
     ISSUE_NOTES = "trouble-notes.json", Last, len_max(MIB), synced(), unreadable(Empty);
-    /// The size of `catalogs/`, and the facts at its last listing (decision 0414).
+    /// The size of `catalogs/`, and the facts at its last listing.
     CACHE_LEDGER = "cache.json", Last, len_max(MIB), unsynced(), unreadable(Empty), initial();
     /// `cache.json` while it is written.
     NEW_CACHE_LEDGER = "cache.json.new", Last, unsynced(), initial();
@@ -326,7 +326,7 @@ table! {
     QUEUE_LOCK = "queue.lock", Last;
     /// The daemon's socket.
     SOCKET = "zoneward.sock", Last;
-    /// Held by a daemon from its start to its end, so that commands wait for a restart (decision 0068).
+    /// Held by a daemon from its start to its end, so that commands wait for a restart.
     UP_LOCK = "up.lock", Last;
     /// Marks a home that is being wiped.
     WIPE_MARK = "wipe-begun", End, synced();

@@ -1,4 +1,4 @@
-//! Rotates the zone's secret on this node (decision 0033).
+//! Rotates the zone's secret on this node.
 //!
 //! A node that was removed still knows the secret, so the leader generates the next one. The other nodes fetch it over
 //! their links, and all use it once a majority holds it.

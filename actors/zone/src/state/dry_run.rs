@@ -1,4 +1,4 @@
-//! Dry runs of several changes that belong together (decision 0466).
+//! Dry runs of several changes that belong together.
 //!
 //! Such changes must not fail halfway, and each may depend on the ones before it. So the same operations first run on a
 //! throwaway copy of the state, which takes commands by the zone's own rules. Only the state is copied: an operation

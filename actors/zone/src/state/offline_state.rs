@@ -1,4 +1,4 @@
-//! The private state of a node's offline backups: `side.redb` (decision 0137).
+//! The private state of a node's offline backups: `side.redb`.
 //!
 //! A laptop on a trip reaches a target, but no quorum, so it cannot change the zone's state. It forks the state
 //! instead, and backs up on the fork until the zone imports those backups. The fork is used only while the zone's state

@@ -1,4 +1,4 @@
-//! Caches the dialect of each bucket in the state directory (decision 0118).
+//! Caches the dialect of each bucket in the state directory.
 //!
 //! S3 providers differ, and the adapter learns a bucket's dialect from refused requests. With the cache, only this
 //! node's first request is refused, instead of the first one of each process.

@@ -1,5 +1,5 @@
 //! A target with a backlog restores less than the zone's newest backup. Status and retention must know which backups a
-//! recovery from that one target would find (decision 0421).
+//! recovery from that one target would find.
 //!
 //! A recovery knows only the backups that the target's head describes, and restores only those whose sectors have
 //! arrived. The publisher of a head records both facts as a [`RestorableBackups`]. For a head without that record, they

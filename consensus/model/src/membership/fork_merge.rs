@@ -1,5 +1,4 @@
-//! A zone can fork into two histories that both go on. Only the owner can say which state replaces the others (decision
-//! 0138).
+//! A zone can fork into two histories that both go on. Only the owner can say which state replaces the others.
 //!
 //! A fork merge is that signed statement. It overrules a state only if it is newer than the last one known there, so an
 //! old one cannot be replayed. This module also finds the nodes that the other history has removed.

@@ -1,5 +1,5 @@
 //! A laptop that is away from its zone has no quorum, and still has to back up. So it makes offline backups on a
-//! private copy of the state, which the zone imports later (decision 0137).
+//! private copy of the state, which the zone imports later.
 //!
 //! Meanwhile the zone may forget and prune. So an offline backup builds only on the newest chains of the node's own
 //! sources. The newest checkpoint always has those, and no rewrite replaces them while the node is absent. So they are

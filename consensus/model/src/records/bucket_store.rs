@@ -1,4 +1,4 @@
-//! A zone can serve S3 buckets from the disks of its own nodes (decision 0192). Each node runs a storage *engine*, and
+//! A zone can serve S3 buckets from the disks of its own nodes. Each node runs a storage *engine*, and
 //! all of them must agree on the disks, the buckets and the number of replicas.
 //!
 //! This module has these records, the changes that can be asked for, and the layout, quorums and capacity that follow

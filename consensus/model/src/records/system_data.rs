@@ -1,5 +1,4 @@
-//! Each backup sends a snapshot of the zone's state to the targets, and that snapshot grows with each year (decision
-//! 0402).
+//! Each backup sends a snapshot of the zone's state to the targets, and that snapshot grows with each year.
 //!
 //! So from feature level 5, a system sector may be a *difference*: it holds only the records that changed since an
 //! earlier, whole one, its *base*. [`changes`] tracks those records. This module chooses the base, and decides which

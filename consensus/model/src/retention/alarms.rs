@@ -1,5 +1,4 @@
-//! A backup also stores files that ransomware has encrypted, and retention would then delete the good versions
-//! (decision 0390).
+//! A backup also stores files that ransomware has encrypted, and retention would then delete the good versions.
 //!
 //! So a suspect backup raises an alarm, which is a record of its own. The alarm keeps the source's last good backup
 //! until a person answers, and for 30 days more. An intruder can answer too, so a claim without the owner's signature

@@ -1,4 +1,4 @@
-//! Anybody at a node can shorten the retention policy, and so can an intruder (decision 0391).
+//! Anybody at a node can shorten the retention policy, and so can an intruder.
 //!
 //! So the settings from before such a change stay in force for 30 days of trusted time, beside the new ones. The same
 //! holds for the retention of recovery points, and for a tag that kept a checkpoint. Only the owner's signature ends

@@ -2,7 +2,7 @@
 //! run on *trusted time*: each node reports the time that it saw pass, and the zone takes the majority's figure.
 //!
 //! The price is that this clock stops while half of the nodes are off. This module detects such a stop. The owner can
-//! then excuse a node until it is back (decision 0403).
+//! then excuse a node until it is back.
 
 use crate::health::safety_rating::DAY_MS;
 use crate::records::{MemberState, Node, NodeId, State};

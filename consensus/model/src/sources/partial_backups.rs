@@ -1,5 +1,4 @@
-//! The first backup of a large folder may take weeks, and would restore nothing until its end. So it is stored in parts
-//! (decision 0424).
+//! The first backup of a large folder may take weeks, and would restore nothing until its end. So it is stored in parts.
 //!
 //! A *part* is a valid checkpoint in which a source lacks some of its new files. Each part is an incremental backup on
 //! the one before, and the last one is complete. This module decides when the next part begins, and which parts

@@ -1,5 +1,5 @@
 //! Two nodes may both back up `/home/ann`, or nested paths. Such sources *clash*: a path alone no longer says whose
-//! files are meant, and a restore must not mix them up (decision 0056).
+//! files are meant, and a restore must not mix them up.
 //!
 //! So a *name* is a path, prefixed with a node's *label* where needed: `laptop:/home/ann`. The name of a node's `/` is
 //! `laptop:`, so names join and compare as paths do.

@@ -1,4 +1,4 @@
-//! Queries about stored files, run on their own threads (decision 0099).
+//! Queries about stored files, run on their own threads.
 //!
 //! The first read of a catalog may take seconds, or wait for a target. A request waits only until its timeout. The work
 //! continues, and the same query finds its result later.

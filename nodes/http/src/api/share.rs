@@ -1,4 +1,4 @@
-//! The part of the backups that a request may read (decision 0191).
+//! The part of the backups that a request may read.
 //!
 //! Answers are not filtered afterwards. A member's query runs on a zone whose checkpoints hold only their sources, so
 //! no list, count or error can reveal another's. That holds for recovery points too: one counts only on a backup of

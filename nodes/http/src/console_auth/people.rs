@@ -1,7 +1,6 @@
 //! The people of a console: each has a name, a role and a password of their own.
 //!
-//! They are kept in the node's state directory. The zone's state would not do, because any node can change it (decision
-//! 0191).
+//! They are kept in the node's state directory. The zone's state would not do, because any node can change it.
 
 use std::collections::BTreeSet;
 

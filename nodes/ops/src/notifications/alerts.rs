@@ -1,5 +1,4 @@
-//! Alerts: notifies people of the [problems](crate::health::issues), once per zone. `docs/dev/decisions/interfaces.md`
-//! has the rules.
+//! Alerts: notifies people of the [problems](crate::health::issues), once per zone.
 //!
 //! A round has two pure steps. [`tracking`] records the problems in the state, and [`delivery`] finds what is due for
 //! each channel. [`changes`] of settings are cases too. No message is queued: an undelivered one is rebuilt from the

@@ -1,4 +1,4 @@
-//! Which state directory a command uses by default: the user's own, or that of the system service (decision 0075).
+//! Which state directory a command uses by default: the user's own, or that of the system service.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;

@@ -2,7 +2,7 @@
 //! pruning.
 //!
 //! A change that keeps less can destroy history. A shorter grace period needs the owner's signature. Shorter retention
-//! of backups or recovery points does not, but the former settings then stay in force for a while (decision 0391).
+//! of backups or recovery points does not, but the former settings then stay in force for a while.
 //!
 //! One request becomes several commands, so all values are checked before the first is proposed.
 

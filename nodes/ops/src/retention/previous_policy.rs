@@ -1,5 +1,5 @@
 //! Anyone who controls a node can set a policy that keeps less, or remove a kept tag from a backup. So without the
-//! owner's signature, the former settings stay in force for a waiting period (decision 0391).
+//! owner's signature, the former settings stay in force for a waiting period.
 //!
 //! The state machine tracks those periods. This file describes them, with the commands that confirm and undo each
 //! change, and ends them when the owner signs.

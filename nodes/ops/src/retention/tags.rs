@@ -1,7 +1,7 @@
 //! The retention policy can keep every backup that has a certain tag, so changing tags can save a backup or lose it.
 //!
 //! Adding a kept tag undeletes a forgotten checkpoint. Removing one is signed by the owner if a passphrase is
-//! available, and reported in a notification if not (decision 0391). A misspelled tag keeps nothing, so near misses get
+//! available, and reported in a notification if not. A misspelled tag keeps nothing, so near misses get
 //! a warning.
 //!
 //! The answer "that was me" to an alarm is here too. A tag can give it, and in an older zone it is only a tag.

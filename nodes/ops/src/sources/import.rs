@@ -1,4 +1,4 @@
-//! Imports the old backups of another program, with their dates (decision 0353).
+//! Imports the old backups of another program, with their dates.
 //!
 //! Each is a folder. A source stands for all of one series, and reads one after another.
 

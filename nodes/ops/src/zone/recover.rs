@@ -1,4 +1,4 @@
-//! `recover`: all nodes of a zone are lost, and only a target and the owner's keys are left (decision 0030).
+//! `recover`: all nodes of a zone are lost, and only a target and the owner's keys are left.
 //!
 //! A new machine is recovered in three steps. [`state`] finds the newest zone metadata on the targets, and builds a
 //! state directory from it. [`files()`] restores the folders. [`mod@pending`] restores applications, mirrors and

@@ -1,5 +1,5 @@
 //! A file with a mistake must change nothing, but only the operations know all the rules, and a later table may depend
-//! on an earlier one. So the same code runs three times (decision 0466):
+//! on an earlier one. So the same code runs three times:
 //!
 //! 1. An offline rehearsal applies every table to a copy of the state. The records that differ afterwards are the plan.
 //! 2. An online rehearsal takes only those steps, and also tries their servers.

@@ -1,6 +1,5 @@
 //! A container has nobody who types `init`, and it restarts without being asked. So `up --config` makes the zone at the
-//! first start. Later it applies only the tables that a person has edited, and resets what they have deleted (decision
-//! 0467).
+//! first start. Later it applies only the tables that a person has edited, and resets what they have deleted.
 //!
 //! An empty state directory does not prove that the zone is new: its volume may be lost. So the targets are asked
 //! first.

@@ -111,7 +111,7 @@ fn wrong_parity_changes_no_byte_and_is_seen() {
     assert_eq!(ParityLayout::of_file(&reading(&right), len, CopyId([8; 16])), None);
 }
 
-/// The figures of decision 0340. The test above shows that only a shared group matters.
+/// The figures in `docs/dev/decisions.md`. The test above shows that only a shared group matters.
 #[test]
 fn most_sectors_of_2_gib_survive_a_hundred_scattered_bad_blocks() {
     let layout = ParityLayout::new(2 << 30).unwrap();

@@ -1,5 +1,5 @@
 //! A virtual machine's dirty bitmap tells which 64 KiB of its disk changed, but an extent is much longer. Without more
-//! knowledge, one changed bit would force a read of the whole extent (decision 0371).
+//! knowledge, one changed bit would force a read of the whole extent.
 //!
 //! A grain is the piece of an extent that one bit covers. The cache has a record with the fingerprint of each grain, in
 //! front of the extent's block hashes. So an unchanged grain can become an extent without being read. Its block hashes

@@ -1,4 +1,4 @@
-//! Creates and deletes the files below `zones/<alias>/parity/` (decision 0340).
+//! Creates and deletes the files below `zones/<alias>/parity/`.
 //!
 //! A parity failure never fails a sector. A sector without parity gains it on its next full read.
 

@@ -1,7 +1,7 @@
 //! The files of a cloud drive, as a source.
 //!
 //! A drive may give more or fewer bytes than it lists, and rclone's server promises the listed length. So each download
-//! is checked against rclone's own record of it, and one of another length is made again by [`Cat`] (decision 0458).
+//! is checked against rclone's own record of it, and one of another length is made again by [`Cat`].
 
 use std::future::Future;
 use std::time::{Duration, Instant};

@@ -1,8 +1,7 @@
 //! Logs in to a share, with encryption wherever the server has it.
 //!
 //! With AES-256 the library's login fails: it derives a signing key as long as the cipher's, but that key always has
-//! 128 bits (MS-SMB2 3.2.5.3.1). So for these two ciphers the login is made here, from the library's parts (decision
-//! 0351).
+//! 128 bits (MS-SMB2 3.2.5.3.1). So for these two ciphers the login is made here, from the library's parts.
 
 use smb2::auth::{NtlmAuthenticator, NtlmCredentials};
 use smb2::client::connection::{Connection, NegotiatedParams};

@@ -1,6 +1,6 @@
 //! A source with hundreds of backups has hundreds of catalogs, which share nearly all their layers. Reading each by
 //! itself would read those layers hundreds of times. A *sweep* walks many chains of layers at once, and reads each
-//! shared layer once (decision 0418).
+//! shared layer once.
 //!
 //! Sorted chains form a tree, in which each layer belongs to a range of neighbouring chains. All layers are merged in
 //! path order. A line counts for the chains of its layer, except for those in which a later layer has the same path.

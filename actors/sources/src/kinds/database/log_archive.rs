@@ -1,4 +1,4 @@
-//! Continuous databases (decision 0182). A *history* is a base and the server's unbroken log after it.
+//! Continuous databases. A *history* is a base and the server's unbroken log after it.
 //!
 //! A [`receiver`] brings the log into a [`log_buffer`] in the state directory. Backups and the follower both store it
 //! from there, in the same [`layout`].

@@ -1,4 +1,4 @@
-//! A daemon's watch on a folder: the paths that raised events, for its follower and for its backups (decision 0181).
+//! A daemon's watch on a folder: the paths that raised events, for its follower and for its backups.
 //!
 //! All of this is kept in memory only. Any doubt becomes a scan of the whole source.
 

@@ -1,5 +1,5 @@
 //! Sends QMP commands through libvirt. A backup has some thirty, and a start of `virsh` costs far more than a command.
-//! So one `virsh` stays, and reads the commands as its interactive shell does (decision 0480).
+//! So one `virsh` stays, and reads the commands as its interactive shell does.
 //!
 //! That shell is made for people: it echoes its input, edits lines and keeps a history. So it gets only printable
 //! ASCII, each answer is between two markers, and the history has no file.

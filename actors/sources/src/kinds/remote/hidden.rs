@@ -1,5 +1,5 @@
 //! A share with access-based enumeration does not list what the account may not read. A folder that becomes
-//! inaccessible then looks deleted, and would silently leave the backups (decision 0454).
+//! inaccessible then looks deleted, and would silently leave the backups.
 //!
 //! So on such a share, a stored path that the listing lacks is opened by its name. If that is denied, it keeps its last
 //! version. A path that has never been readable cannot be found at all, so each backup warns that the share hides

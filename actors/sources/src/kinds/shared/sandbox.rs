@@ -1,5 +1,5 @@
 //! Runs the programs that parse a guest's disk. The guest controls every byte, so root runs them as an unused user, in
-//! namespaces without a network (decision 0194).
+//! namespaces without a network.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Permissions};

@@ -1,5 +1,5 @@
 //! Each incremental backup adds a layer to its source's chain, and a long chain is slow to read. So a running backup
-//! may replace several consecutive layers by one that merges them (decision 0412).
+//! may replace several consecutive layers by one that merges them.
 //!
 //! Half of such a layer would bring back deleted files and old versions. So it stays outside the chain until its packer
 //! says that it is complete. The chains of other checkpoints never change.

@@ -1,7 +1,7 @@
-//! A slow target may need weeks for its copies, and tonight's backup must not wait for them (decision 0422).
+//! A slow target may need weeks for its copies, and tonight's backup must not wait for them.
 //!
 //! So the upload queue is ordered by how soon a copy makes a source restorable on its target. And a target gets a head
-//! ahead of its backlog if that head restores more of some source (decision 0421). Such a head must never restore less
+//! ahead of its backlog if that head restores more of some source. Such a head must never restore less
 //! of any source than the head that the target shows now. Both rules begin at feature level 5.
 
 use std::cmp::Reverse;

@@ -1,5 +1,5 @@
 //! New targets between the pages of the console's form. Their credentials stay in this process, so that no page and no
-//! address has to carry them (decision 0102).
+//! address has to carry them.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

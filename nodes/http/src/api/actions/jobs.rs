@@ -1,5 +1,4 @@
-//! Work on one source that outlasts its request: drills, test instances, loads, undos, and the changes of mirrors
-//! (decision 0361).
+//! Work on one source that outlasts its request: drills, test instances, loads, undos, and the changes of mirrors.
 
 mod databases;
 mod mirrors;

@@ -1,4 +1,4 @@
-//! A stored folder as a ZIP file, which any computer or phone can open (decision 0460). It is streamed, and its memory
+//! A stored folder as a ZIP file, which any computer or phone can open. It is streamed, and its memory
 //! does not grow with the folder.
 //!
 //! It holds files and folders under [`names`] that every system accepts, all in one top folder. A link could lead

@@ -1,4 +1,4 @@
-//! The token behind a request, and whether it may set up this node (decision 0101).
+//! The token behind a request, and whether it may set up this node.
 
 use actix_web::web::Data;
 use actix_web::{HttpMessage, HttpRequest};

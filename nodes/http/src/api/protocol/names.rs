@@ -1,4 +1,4 @@
-//! Names and paths that a client takes from an answer and sends back (decision 0067).
+//! Names and paths that a client takes from an answer and sends back.
 //!
 //! Answers escape paths. Clients may also send them as they are, so `a\new` has two readings. The escaped
 //! one counts if it names something that exists.

@@ -1,4 +1,4 @@
-//! `/files`: stored names and content. Only `admin` may ask, as for restores (decision 0099).
+//! `/files`: stored names and content. Only `admin` may ask, as for restores.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! An intruder forgets backups, shortens retention and stops the schedules. None of that is a problem, because owners
-//! do it too. So such a change is only reported, once to each channel (decision 0391).
+//! do it too. So such a change is only reported, once to each channel.
 //!
 //! The operation records it as a case, so it gets the retries and sender rotation of any alert. Pending changes of one
 //! kind become one case. They have their own messages and daily limit, so that no flood hides a change or a problem.

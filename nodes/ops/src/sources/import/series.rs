@@ -1,5 +1,5 @@
 //! One repository often holds several series, such as the documents and the pictures of each night, or two computers.
-//! If retention counted them together, each day's last backup would push out all others (decision 0459).
+//! If retention counted them together, each day's last backup would push out all others.
 //!
 //! A folder does not say which command made it, so the series is inferred from its path and its top entries. In doubt
 //! they are split: that only keeps more.

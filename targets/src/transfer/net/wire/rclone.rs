@@ -2,7 +2,7 @@
 //! truncated listing. None of them is authoritative.
 //!
 //! A drive may also list a new file only after some seconds, and rclone finds files by listings alone. So a read waits
-//! until the drive lists what this process has written there (decision 0457).
+//! until the drive lists what this process has written there.
 
 use std::path::Path;
 use std::sync::Arc;

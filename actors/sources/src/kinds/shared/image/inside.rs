@@ -1,4 +1,4 @@
-//! The files in a stored image, as in `vm://web/vda.raw/2/etc/hosts` (decision 0177).
+//! The files in a stored image, as in `vm://web/vda.raw/2/etc/hosts`.
 //!
 //! An image is a folder of its partitions, and a partition of LVM a folder of its volumes. Programs read the file
 //! systems, through an overlay that is thrown away. The host's kernel never parses one.

@@ -1,4 +1,4 @@
-//! Caches the ratings. Each page shows one, and computing them scans all checkpoints (decision 0114).
+//! Caches the ratings. Each page shows one, and computing them scans all checkpoints.
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_model::health::safety_rating::{Observations, SILENT_MS, SafetyRatings, levels};
