@@ -158,7 +158,8 @@ impl TargetScan {
     }
 
     /// A failed target whose head may refer to unknown files on the other targets too. That is any target that has not
-    /// received a head since the last recovery.
+    /// received a head since the last recovery. Other targets pass, or a rotated disk would block the scan for ever. So
+    /// another history's head on such a disk protects nothing.
     pub fn failed_with_unknown_head(&self, state: &State) -> Option<TargetId> {
         let has_own_head = |id: &TargetId| {
             let Some(shown) = state.targets.get(id).and_then(|target| target.shown()) else { return false };

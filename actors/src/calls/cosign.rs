@@ -72,6 +72,7 @@ impl RpcHandler for SignHandler {
 }
 
 /// True if all that a head says agrees with this node's state and with the current voters.
+/// The system sector itself is not read, and `previous` is not checked, because a node keeps no old heads.
 fn is_true(state: &State, head: &Head, voters: &BTreeSet<NodeId>) -> bool {
     let Ok(said) = serde_json::from_str::<HeadPayload>(&head.payload) else { return false };
     let Some(sector) = state.sectors.get(&said.sector) else { return false };

@@ -61,7 +61,8 @@ fn first_copy(state: &State, node: &RunningNode, but: &[TargetId]) -> Option<Wor
     }
 }
 
-/// True if this node can make the copy by reading through a lender, and no other way will come.
+/// True if this node can make the copy by reading through a lender, and no other way will come. Without that
+/// condition, a travelling laptop would carry copies between two targets at home.
 pub(crate) fn is_for(node: &RunningNode, state: &State, work: &Work) -> bool {
     let Work::Copy { sector, target } = *work else { return false };
     let Some(destination) = state.targets.get(&target) else { return false };

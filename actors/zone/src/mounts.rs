@@ -55,6 +55,7 @@ const PSEUDO: [&str; 22] = [
 ];
 
 /// File systems that may give a file another inode number with each mount. So may all that run through FUSE.
+/// A scan ignores their inode numbers, so it misses an exchange of folders whose files have equal sizes and times.
 const RENUMBERING: [&str; 8] = ["vfat", "msdos", "exfat", "cifs", "smb3", "9p", "vboxsf", "virtiofs"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]

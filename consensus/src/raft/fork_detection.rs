@@ -3,6 +3,8 @@
 //! Raft treats two entries with one id as equal. A voter that was rolled back to an earlier state writes other entries
 //! under ids that it has used. A true leader has every entry that any node applied, so comparing the log's end is
 //! enough.
+//!
+//! If the leader's log no longer has those entries, only an unknown head on a target reveals the fork.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //! A node has many loops that poll for work several times a second. While it is idle, they all wait for one slow timer,
 //! or until something wakes the node. Only the election watchdog enters idle mode. A missed event delays work by one
 //! period of that timer, so safety must never depend on a wake-up.
+//!
+//! The loops poll on purpose: with an event for each cause, one forgotten event would lose work for good. A lasting
+//! loop must pause through this timer, and code that brings work without a log entry should call `rouse`.
 
 use std::time::Duration;
 

@@ -41,6 +41,7 @@ fn not_allowed() -> Problem {
 }
 
 /// Whether a form was sent by a page of the console. A page on another port of this host has the cookie sent too.
+/// This needs the referrer policy `same-origin`: under `no-referrer`, forms send `Origin: null`.
 pub fn is_own_form(req: &HttpRequest) -> bool {
     match (header(req, "sec-fetch-site"), header(req, "origin").and_then(|origin| origin.split_once("://"))) {
         (Some(site), _) => site == "same-origin",

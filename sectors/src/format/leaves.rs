@@ -5,6 +5,9 @@
 //! BLAKE3 is a tree, so a chunk's fingerprint is made of one chaining value for each block of the chunk. A *shared*
 //! leaf takes these values in place of the blocks, and hashes only the rest. It must still bind every byte of the
 //! segment, and readers must accept both kinds.
+//!
+//! No field may name the kind of a leaf: anybody with one copy's key could forge it, and make all other copies look
+//! damaged. For the same reason, the seek table's segments have plain leaves, and must be verified first.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,5 +1,8 @@
 //! The catalog has no field for the flags that `chattr` sets, so a restore loses them. This collects the entries that
 //! have some, and the backup reports them once. Failing to read flags never fails a file.
+//!
+//! Storing them would not be enough: a restored immutable file takes no further hard link, and no later restore or
+//! rollback could replace it.
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -53,6 +53,7 @@ impl IndexStarts {
 }
 
 /// The folders above the source of a layer that begins in this sector.
+/// A backup without changes writes no layer, so it misses a change of these folders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexAbove {
     pub layer: LayerId,

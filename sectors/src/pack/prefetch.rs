@@ -4,6 +4,9 @@
 //! So changes are taken in windows, and each window's files are prefetched into the page cache in the order of their
 //! inodes, while the window before it is packed. The changes come out as they went in. A prefetch that fails is
 //! ignored: the packer opens and reads each file itself, and reports what is wrong.
+//!
+//! Inode order only approximates the position: a file that was rewritten on btrfs or ZFS may be far from its
+//! neighbours. `FIEMAP` would tell, but needs unsafe code.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

@@ -4,6 +4,8 @@
 //! So a recently changed file is synced before it is read. Then every later write changes its times. After a few files,
 //! the whole file system is synced at once, if that is cheap. Where it would cost too much, the file is marked instead,
 //! and the next backup reads it again.
+//!
+//! This does not help on `tmpfs`, which never writes pages back, and so never shows later writes through a map.
 
 use std::fs::File;
 use std::io;

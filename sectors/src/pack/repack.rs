@@ -7,6 +7,8 @@
 //! An extent may get a new location only for content that passed this check, or that the index knows elsewhere.
 //! Unreadable content is reported and stays in its sector, which is then kept. Content of another zone must be moved
 //! completely.
+//!
+//! Extents must keep their boundaries and fingerprints. Joining them would invalidate the block hashes on every node.
 
 mod live_bytes;
 

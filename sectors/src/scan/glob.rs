@@ -23,6 +23,9 @@
 //!
 //! In the list of a source, `!pattern` cancels the patterns before it for what it matches, and for all below that. As
 //! in restic, it cannot bring back anything from an excluded directory, because the walker does not enter that.
+//!
+//! The usual glob crates do not fit: on bytes, they match `?` to one byte of a longer character, and get classes of
+//! non-ASCII letters wrong.
 
 mod index;
 pub mod lists;

@@ -3,6 +3,9 @@
 //!
 //! Windows and macOS announce themselves as `NAME.local` by mDNS. A server often has no resolver for that, and a static
 //! program cannot load one. So such a name is asked for here, if the system does not know it.
+//!
+//! Anybody on the network can answer. They cannot pass the login, but can guess passwords offline from an NTLM
+//! response.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, SocketAddrV6, ToSocketAddrs};

@@ -3,6 +3,9 @@
 //! Head numbers alone are not enough: a state directory restored from an old copy reuses the same numbers. So a head
 //! counts as our own only if the state has evidence for it. Any other head may be the only way to another history's
 //! backups.
+//!
+//! A target that was removed and added again has no head on record. If its head's checkpoint has been deleted
+//! meanwhile, it cannot be told from another history, and the owner must decide.
 
 use zoneward_model::health::restorable::RestorableBackups;
 use zoneward_model::records::{Checkpoint, Head, HeadPointer, State};

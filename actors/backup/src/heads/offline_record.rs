@@ -70,6 +70,7 @@ pub(crate) fn write(
         let packer = zone.node();
         let epoch = keys.epoch();
         let created_ms = now_ms();
+        // With `system: true`, a released `recover` would take the record for the zone's state.
         let facts = SectorFacts { zone: keys.zone(), sector, checkpoint, packer, epoch, system: false, created_ms };
         let mut frames = FrameWriter::new(3).map_err(SectorWriteError::Io)?;
         let mut writer = SectorWriter::begin(facts, &header, RecordKeys::derive(&dek, &header), out.clone(), None)?;

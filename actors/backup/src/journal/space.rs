@@ -5,6 +5,8 @@
 //! source is read again. The backup then comes first: senders leave the freed space to it, and it deletes its node's
 //! journals if they still do not fit. Nothing is abandoned while part of a source is unreadable, because the journal
 //! may be its only copy.
+//!
+//! This needs a target that reports its free space, which S3 and WebDAV do not.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,9 @@
 //!
 //! A filter sits between the scan and the packer. Once the part is large or old enough, it defers new files. All other
 //! changes must pass, so that a part is never worse than the backup before it.
+//!
+//! A resumed part does not know the deletions that were sealed before the interruption, so it may defer a moved file.
+//! The last complete backup is kept, and has that file.
 
 use std::collections::HashSet;
 use std::iter::Peekable;

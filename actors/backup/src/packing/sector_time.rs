@@ -53,6 +53,7 @@ impl SectorTime {
     }
 
     /// The longest file that is stored in one piece before the bandwidth is known.
+    /// A sector cannot end inside a tar member, so a longer one would keep it open beyond its time.
     pub fn whole_len(self) -> u64 {
         self.pace.saturating_mul(millis(self.open_max))
     }

@@ -258,6 +258,7 @@ fn has_other_content(
     let parts = index.catalogs.iter().map(|part| (part.offset, part.length));
     let own = parts.chain(index.record).chain([reader.trailer().index]);
     let mut known = Vec::from_iter(own.map(|(start, len)| (start, start.saturating_add(len), BLOCK)));
+    // The last 512 bytes of an aborted read could hide in a gap of this length, before a file with a short header.
     known.extend(content.iter().map(|it| (it.start, it.end, if it.begins_file { 3 * BLOCK } else { BLOCK })));
     known.sort_unstable();
     let mut tar = TarStream { reader, frames: FrameReader::new()?, frame: (0, Vec::new()), at: 0, failure: None };

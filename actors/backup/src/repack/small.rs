@@ -4,6 +4,8 @@
 //! Merging frees no space, so its cost must stay bounded. A sector waits until the smaller ones together have half its
 //! size, so each byte moves only a few times. Only sectors of one `SectorGroup` are merged: they have the same copies,
 //! readers and targets.
+//!
+//! Merging must not wait for a bucket's object locks to end: they are renewed for as long as a sector is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

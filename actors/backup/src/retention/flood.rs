@@ -4,6 +4,9 @@
 //! It changes nothing: the retention policy still applies. Forgotten backups stay in the state for their grace period,
 //! so the policy can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use
 //! today's policy, so neither a new policy nor a `forget` looks like a flood.
+//!
+//! It misses a flood that takes longer than a week or the grace period to halve those days, and one against a history
+//! of less than three days.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

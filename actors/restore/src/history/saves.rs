@@ -3,6 +3,9 @@
 //!
 //! The runs are read in the order of their bases, because clocks may be wrong. A save is omitted if a later run of
 //! another node covers its time: a restore of that time would give the other node's state.
+//!
+//! Saves of a source's former node are not cut off at the time of the move, because a wrong clock would then hide real
+//! work.
 
 use std::collections::{BTreeMap, HashSet};
 

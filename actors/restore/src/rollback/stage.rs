@@ -57,6 +57,8 @@ pub(super) fn for_rollback(
 
 /// Completes `old` for an undo. A file that the rollback left in place was as in the checkpoint. If it has changed
 /// since, that version is restored, so that the undo does not mix two states.
+/// Hard links into `old` would not avoid this: an edit changes both names, and the new ctime would make the next backup
+/// read every file.
 pub(super) fn for_undo(
     zone: &Zone,
     intent_log: &mut RollbackLog,

@@ -6,6 +6,8 @@
 //! The intent log records the direction before the first rename. The next run moves the rest in that direction: `old`
 //! and `new` show how far the last one came. No rename may overwrite anything. If a program has meanwhile created a
 //! name that is in the way, that entry moves to `late`.
+//!
+//! `RENAME_EXCHANGE` would leave no name missing, but would need a durable record for each name to survive a crash.
 
 use std::ffi::{CStr, CString};
 use std::io;

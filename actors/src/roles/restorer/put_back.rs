@@ -3,6 +3,9 @@
 //! The request travels over the link between the nodes, and becomes a restore in the other node's queue. That node
 //! accepts it only from a non-witness, and only if a user has allowed it there. The caller can see only in-place
 //! restores.
+//!
+//! That consent is needed because a stolen node can store a false backup of any source, and so replace a `.profile`
+//! here. Checking who packed the file would prove nothing, because any node repacks sectors in a prune.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

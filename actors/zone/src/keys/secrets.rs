@@ -36,6 +36,8 @@ fn keep(home: &StateDir, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), Zone
 }
 
 /// Generates and keeps the secret of an epoch that this zone never had. Returns the command that offers it.
+/// It never overwrites a secret that it made before: an offer whose answer was lost may still count. So epochs can have
+/// gaps.
 fn make(home: &StateDir, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneError> {
     let in_use = state.zone.as_ref().map_or(0, |zone| zone.secret_epoch);
     let newest = keys.secrets().newest().max(in_use);

@@ -4,6 +4,9 @@
 //! and services and containers may see no `/dev/disk`. Any process can read a folder's creation time, to the
 //! nanosecond, and no call can set it. The root folder is as old as its file system, so that time identifies the file
 //! system.
+//!
+//! The UUID's `ioctl` would need unsafe code, and reading the superblock would need root. A folder with another birth
+//! time does not prove another disk, because a restore creates it again.
 
 use std::path::Path;
 

@@ -2,6 +2,8 @@
 //!
 //! S3 providers differ, and the adapter learns a bucket's dialect from refused requests. With the cache, only this
 //! node's first request is refused, instead of the first one of each process.
+//!
+//! The dialect must not move into the zone's state: one node could then send the others' signed requests elsewhere.
 
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;

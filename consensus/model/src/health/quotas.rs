@@ -3,6 +3,8 @@
 //! A target's *terms* are its price, its quota and the end of its payment, as a person entered them or the target
 //! reports them. From these and the stored copies, [`outlook`] computes the monthly cost, the growth, and when the
 //! target will be full. All arithmetic uses integers.
+//!
+//! A quota only warns: stopping backups for a number that somebody typed would be worse.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,8 @@
 //!
 //! Each node records its downtime of the last week, and derives its [`UptimeClass`] from that share of the time. The
 //! caller measures the time. A gap between the two thresholds (hysteresis) keeps votes from moving to and fro.
+//!
+//! Uptime is not reachability: a node that always runs, but out of the others' reach, counts as steady.
 
 use serde::{Deserialize, Serialize};
 

@@ -74,7 +74,8 @@ pub struct Checkpoint<Tasks = Vec<Task>> {
     pub interrupted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folds: Vec<crate::sources::continuous::SourceCompaction>,
-    /// Set if it was imported: when another program took it.
+    /// Set if it was imported: when another program took it. Lists and the rules of `forget` use this date. Order, grace
+    /// periods and safety ratings must not, because it may be wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_ms: Option<u64>,
 }

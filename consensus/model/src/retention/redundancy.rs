@@ -76,6 +76,7 @@ impl<'a> ChainCopies<'a> {
 
     /// The copies that a replacement of this chain needs. The user ends a target's claim by emptying it, or by taking
     /// it from the source's targets.
+    /// Fewer `--copies` do not end it: the state cannot tell that from a sector whose copies another source has raised.
     pub fn required(&mut self, source: SourceId, chain: &[LayerId]) -> RequiredCopies {
         let state = self.state;
         let mut common = CommonCopies::of_no_sector(state);

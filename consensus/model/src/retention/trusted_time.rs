@@ -13,6 +13,8 @@ pub const LEAD_MS_MAX: u64 = DAY_MS;
 
 impl Node {
     /// True if the zone waits for this node's time. A witness has no state directory in which to remember time.
+    /// A node on standby does not count, and needs no passphrase to get there. So a member can exclude the others'
+    /// clocks.
     pub fn counts_time(&self) -> bool {
         matches!(self.standing, MemberState::Member | MemberState::Draining) && !self.is_excused
     }

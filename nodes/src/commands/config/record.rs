@@ -22,7 +22,8 @@ pub struct ConfigRecord {
     pub if_unnamed: IfUnnamed,
 }
 
-/// The treatment of a record that no table of the file names.
+/// The treatment of a record that no table of the file names. A missing key is treated alike. If it meant the default, a
+/// short file would end `write-only`; if it were ignored, the difference would hide changes made in the console.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfUnnamed {
     /// It is shown, and `--remove` removes it.

@@ -16,6 +16,7 @@ use crate::tree::extents::Extents;
 /// Opening a sector takes about as long as reading this many bytes.
 const OPENING_COST: u64 = 512 << 10;
 /// The limit of a file's overhead is this share of its data, plus what eight sectors cost.
+/// A lower share makes restores faster, but stores the same bytes again more often. Streams have no such limit.
 const OVERHEAD_PERCENT: u64 = 50;
 const OVERHEAD_MIN: u64 = 8 * OPENING_COST;
 /// The overhead is brought below its limit by a third, but by at most this many bytes. Without such a margin, the same

@@ -172,6 +172,7 @@ impl DirectoryIncoming {
 
     /// Whether bytes that the file had when it was opened are lost. After a loss of power its length may cover blocks
     /// that never reached the disk, or did before they were full. Those end in zeros. The parity gets them on the way.
+    /// This misses a file system that shows old bytes instead of zeros.
     fn has_gap(&self) -> io::Result<bool> {
         let mut piece = vec![0; self.offset.min(1 << 20) as usize];
         for at in (0..self.offset).step_by(1 << 20) {

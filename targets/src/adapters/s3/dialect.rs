@@ -141,7 +141,8 @@ impl BucketClient {
         *http.uri_mut() = signed.parse().map_err(|_| nonsense())?;
         *http.headers_mut() = request.headers.clone();
         if request.method == Method::PUT {
-            // An auto-locking bucket needs it; no store minds.
+            // An auto-locking bucket needs it; no store minds. Any other checksum would have to be declared when an
+            // upload begins, and kept for the node that resumes it.
             let sum = HeaderValue::from_str(&STANDARD.encode(Md5::digest(&request.body))).map_err(|_| nonsense())?;
             http.headers_mut().insert(CONTENT_MD5, sum);
         }

@@ -9,6 +9,7 @@ use super::wire::READ;
 use crate::limits::RANGE_LEN_MAX;
 
 /// A gap reads as zeros. Encrypted bytes seldom have so many in a row, and a mistake only sends them again.
+/// A shorter gap is missed, and only a later read finds it.
 const GAP: [u8; 4] = [0; 4];
 
 /// Cuts a file of `len` bytes at the first possible gap in its last `window` bytes.

@@ -103,6 +103,7 @@ impl SftpLogin {
     pub fn connect(&self) -> Result<SftpSession, TargetError> {
         let op = Op::OpenTarget;
         let what = || self.url.clone();
+        // No connection sharing (`ControlMaster`): other processes could use the login through its socket.
         let mut command = Command::new("ssh");
         command.args(["-F", "none", "-s", "-p", &self.port.to_string(), "-l", &self.user, "-i", &path_of(&self.key)]);
         let known = format!("UserKnownHostsFile={}", path_of(&self.known));

@@ -5,6 +5,8 @@
 //! Sorted chains form a tree, in which each layer belongs to a range of neighbouring chains. All layers are merged in
 //! path order. A line counts for the chains of its layer, except for those in which a later layer has the same path.
 //! Each layer has one part in memory, reduced to the paths and to the facts that the caller keeps.
+//!
+//! A layer cannot be checked alone: an overridden line may point into a sector that a prune has rightly deleted.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;

@@ -1,4 +1,5 @@
-//! Compares a listing with the last backup. An object is unchanged if its size, ETag and time are.
+//! Compares a listing with the last backup. An object is unchanged if its size, ETag and time are. The time counts
+//! because a change of metadata keeps the other two.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

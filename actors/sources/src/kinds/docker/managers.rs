@@ -1,5 +1,8 @@
 //! Finds the containers that would not survive a stop unchanged. Most have a manager that treats a stop as their end:
 //! it then removes them, replaces them, or ends its whole project.
+//!
+//! Docker does not tell who is attached to a container, so command lines are read from `/proc`. That misses a client on
+//! another host, and one that calls the API itself.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,9 @@
 //! A daemon's watch on a folder: the paths that raised events, for its follower and for its backups.
 //!
 //! All of this is kept in memory only. Any doubt becomes a scan of the whole source.
+//!
+//! Some changes raise no event, and wait for the next scan: a write through a hard link outside the source, a change
+//! beneath the file system such as `zfs rollback`, and a mapped write by a process that this user may not inspect.
 
 mod events;
 pub mod outline;

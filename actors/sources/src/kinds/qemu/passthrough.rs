@@ -3,6 +3,8 @@
 //!
 //! That shell is made for people: it echoes its input, edits lines and keeps a history. So it gets only printable
 //! ASCII, each answer is between two markers, and the history has no file.
+//!
+//! Linking libvirt's C library would keep the program from starting without it.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::time::Instant;

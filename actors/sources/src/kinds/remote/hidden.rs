@@ -4,6 +4,9 @@
 //! So on such a share, a stored path that the listing lacks is opened by its name. If that is denied, it keeps its last
 //! version. A path that has never been readable cannot be found at all, so each backup warns that the share hides
 //! files.
+//!
+//! A name that was stored with `%%` and a hash cannot be opened, and counts as deleted. This was tested against Samba;
+//! for Windows it rests on Microsoft's documentation.
 
 use std::io;
 use std::sync::Arc;

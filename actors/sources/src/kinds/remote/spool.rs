@@ -3,6 +3,8 @@
 //!
 //! A spool file has a header with the file's version, and then blocks. Each is encrypted, and bound to that header and
 //! its position. Nothing is synced: a block that a crash has damaged does not open, and is fetched again.
+//!
+//! That part is in a sector too, but no catalog names it there, so a prune may delete it.
 
 use std::fs::File;
 use std::io;

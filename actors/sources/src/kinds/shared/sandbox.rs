@@ -17,6 +17,7 @@ use super::tool::{Tool, WaitLimits, program};
 type Result<T> = std::result::Result<T, WorkloadError>;
 
 /// User ids that neither systemd nor `useradd` gives out. A container may have only the small ones.
+/// `nobody` would not do, because its other processes could read the parser's memory and descriptors.
 const UNUSED_IDS: Range<u32> = 0x7000_0000..0x7ffe_0000;
 const UNUSED_SMALL_IDS: Range<u32> = 60706..61184;
 /// The disk's name in the namespace. Some programs resolve each link, so a descriptor would not do.

@@ -8,6 +8,8 @@
 //!
 //! A crashed program leaves a database that needs its log, and some programs keep theirs locked while they run. In
 //! these cases both files are copied while they do not change, and SQLite recovers the copy.
+//!
+//! `VACUUM INTO` would move pages, so that each backup would store the whole database again.
 
 mod file_copy;
 mod unlocked;
@@ -365,6 +367,7 @@ fn patiently<T>(stop: &AtomicBool, mut step: impl FnMut() -> rusqlite::Result<T>
 }
 
 /// The URI that makes SQLite open a database and the index of its log read-only.
+/// Without `readonly_shm`, SQLite would create a missing index even with `mode=ro`.
 fn address(path: &Path) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/');
     format!("file:{}?mode=ro&readonly_shm=1", percent_encode(path.as_os_str().as_bytes(), ENCODED))

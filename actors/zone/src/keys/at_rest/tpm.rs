@@ -2,6 +2,9 @@
 //!
 //! The key travels to that program and back in pipes. A credential that does not open would lock the state directory,
 //! so each new one is opened once before it is used.
+//!
+//! The shipped units do not use `LoadCredentialEncrypted=`: with a dead TPM, systemd would end the unit before it could
+//! name the cause or send an alert.
 
 use std::fmt::Display;
 use std::io::{self, PipeReader, Write};

@@ -2,6 +2,8 @@
 //!
 //! Most handlers only validate a value and store it. Two do more. A schedule begins each of its occurrences at most
 //! once, even if two leaders propose it. A node enters maintenance only while no checkpoint runs that concerns it.
+//!
+//! No handler may evaluate a cron line or a time zone: another release could read them differently.
 
 use zoneward_base::ids::{NodeId, SourceId};
 use zoneward_base::message::Text;

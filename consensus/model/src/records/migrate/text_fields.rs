@@ -14,6 +14,7 @@ use crate::records::{CopyFault, FolderBirthTime, InnerMount, RootMount, SourceMo
 const MOUNT_POINT: &str = "a mounted file system";
 const PLAIN_DIRECTORY: &str = "a plain directory";
 /// Prefix of the `below` entry with a birth time.
+/// Older releases skip an entry that begins with a slash.
 const BORN: &str = "/born ";
 /// Ends each entry of `below` that is no persistent mount.
 const NOT_PERSISTENT: char = '/';

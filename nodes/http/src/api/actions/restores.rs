@@ -54,6 +54,7 @@ pub async fn start(
 }
 
 /// Restores files in place, on the node that has them. The same `id` again starts nothing.
+/// Only the console may call this, never a REST route: tokens are in the zone's state, so any node can make one.
 pub async fn put_back(
     (api, share): (&Data<Api>, &SourceShare),
     id: RestoreId,

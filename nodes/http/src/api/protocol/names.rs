@@ -2,6 +2,8 @@
 //!
 //! Answers escape paths. Clients may also send them as they are, so `a\new` has two readings. The escaped
 //! one counts if it names something that exists.
+//!
+//! Always unescaping would send an older client's `/srv/a\new` to another folder.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

@@ -1,4 +1,6 @@
 //! `/files`: stored names and content. Only `admin` may ask, as for restores.
+//!
+//! `status:read` would not do: dashboards hold such tokens, and were never meant to read files.
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! The delivery state: the zone's channels, the problems to report, and what each channel was sent.
 //!
 //! Each node changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
+//!
+//! A new kind of channel needs its own part of the file, because the previous release treats a file that it cannot
+//! parse as no answer.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -3,6 +3,8 @@
 //!
 //! A drive may also list a new file only after some seconds, and rclone finds files by listings alone. So a read waits
 //! until the drive lists what this process has written there.
+//!
+//! A drive that lists a file, and later hides it for a while, still counts as having lost it.
 
 use std::path::Path;
 use std::sync::Arc;

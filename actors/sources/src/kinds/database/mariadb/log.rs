@@ -191,6 +191,7 @@ impl EngineLog for Mariadb {
             about.facts.insert(PLAIN_TABLES.into(), "yes".into());
         }
         about.facts.insert(time_zone::FACT.into(), time_zone::changes(server)?);
+        // A logged statement may need a temporary table from before the base.
         if sql(server, r"select @@global.binlog_format")?.trim() != "ROW" {
             about.warnings.push(NEEDS_ROWS.into());
         }

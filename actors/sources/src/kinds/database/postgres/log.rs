@@ -2,6 +2,9 @@
 //!
 //! The receiver does not use the slot. We move that ourselves, once the buffer has a file. So the receiver needs no
 //! sync, and the server never takes it for a synchronous standby.
+//!
+//! `archive_command` would take the server's only archive, wait for whole files, and fill its disk on a failure. A
+//! promotion needs a new base, because the new timeline may branch off before commits that are stored.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};

@@ -1,6 +1,8 @@
 //! Turns inotify's events into paths of a source. Each folder that a scan enters has a watch.
 //!
 //! No folder is held open, so a disk can be unmounted at any time.
+//!
+//! fanotify would not replace this: a mark on a whole file system needs root, and names need Linux 5.9.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
