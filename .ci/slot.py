@@ -27,6 +27,8 @@ CONCERNS = [
     ("cluster chaos upgrades systems", "actors/src/roles/uploader*"),
     ("cluster", "docs/dev/api.md docs/*.json"),
     ("table", "nodes/tests/workloads/table*"),
+    ("guests", "docs/recovery/standby.md chaos-tests/system/standby.sh"),
+    ("workloads guests table seeds", "*/standby.rs actors/restore/src/mirror/images* chaos-tests/system/guests/nodes.sh"),
     ("workloads", "docs/sources/databases* docs/sources/docker.md docs/sources/streams.md docs/getting-started/home-server.md nodes/tests/workloads/*"),
     ("faults", "docs/rescue/*.py chaos-tests/src/* chaos-tests/support/* chaos-tests/system/mounts.sh chaos-tests/system/classes.sh"),
     ("slow", "chaos-tests/bench/large*"),

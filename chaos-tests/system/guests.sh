@@ -7,33 +7,12 @@
 # shellcheck disable=SC2154 # common.sh sets $loop and $copy.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
-program=$(realpath "$1")
-debian=$(realpath "$2")
-if [ $$ != 1 ]; then
-    [ -e "$debian" ] || "$here/guests/debian.sh" "$debian"
-    [ $# -gt 2 ] || set -- "$@" debian filling volumes firmware
-    work=$(mktemp -d)
-    trap 'rm -rf --one-file-system "$work"' EXIT
-    chmod 755 "$work"
-    for part in "${@:3}"; do
-        mkdir "$work/$part"
-        unshare --net --pid --kill-child --mount-proc --wd "$work/$part" "$here/guests.sh" "$program" "$debian" "$part" </dev/null ||
-            { tail -n 20 "$work/$part"/*.log "$work/$part"/copy/*.log; exit 1; }
-        rm -rf --one-file-system "${work:?}/$part"
-        echo "$part: ok"
-    done
-    exit
-fi
+# shellcheck disable=SC2034 # parts.sh reads it.
+default_parts=(debian filling volumes firmware)
 # shellcheck source=/dev/null
-. "$here/guests/common.sh"
-# `start` and libguestfs would take KVM, and the other guests would not.
-[ ! -e /dev/kvm ] || mount --bind -o nodev /dev/kvm /dev/kvm
-mkdir bin
-ln -s "$program" bin/zoneward
-export PATH=$PWD/bin:$PATH:/usr/sbin ZONEWARD_HOME=$PWD/zone ZONEWARD_PASSPHRASE='guests of a test' patience=${patience:-1800} pause=0.5
+. "$here/guests/parts.sh"
 zoneward -q init --target target >/dev/null 2>&1
 
-ms() { date +%s%3N; }
 # cpu_ms [PID]: the CPU time of this script's ended children, and of one process that still runs.
 cpu_ms() { awk '{ sum += NR == 1 ? $16 + $17 : $14 + $15 } END { print sum * 10 }' /proc/$$/stat ${1:+"/proc/$1/stat"}; }
 median() { sort -n | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }'; }
@@ -210,13 +189,7 @@ END
 # UEFI's shell sets a variable. Only a machine with the stored variables shows it.
 firmware() {
     own_libvirt
-    truncate -s 16M esp
-    mkfs.vfat esp >/dev/null
-    printf '%s\r\n' 'echo seen=%mark%.' 'set mark before' 'echo login:' >startup.nsh
-    mcopy -i esp startup.nsh ::
-    qemu-img convert -f raw -O qcow2 esp web.qcow2
-    define web 256 "<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>" \
-        "<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE.fd</loader><nvram template='/usr/share/OVMF/OVMF_VARS.fd'/>"
+    define_uefi
     virsh -q start web
     till grep login: web.log
     not grep -q seen=before web.log

@@ -108,7 +108,7 @@ fn reporting_damage(command: impl FnOnce() -> Result<i32, Failure>) -> Result<i3
         Err(_) if DAMAGED.load(Ordering::Relaxed) => {
             Err(Failure::new(table::STATE_DAMAGED, "the database in this state directory is damaged")
                 .why("the pages of zone.redb are inconsistent")
-                .help("the zone can be rebuilt from a target and the recovery kit: docs/rescue/README.md"))
+                .help("the zone can be rebuilt from a target and the recovery kit: docs/recovery/disaster.md"))
         }
         Err(panic) => std::panic::resume_unwind(panic),
     }

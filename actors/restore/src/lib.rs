@@ -28,7 +28,7 @@
 //! | `planning::size`, `planning::dry_run`, `planning::dry_run_summary` | a restore's totals, and its dry run |
 //! | `stored_files`, `from_image` | restores for the kinds of sources, and out of a disk image |
 //! | `undo` | gives the files that ransomware has corrupted their good versions |
-//! | `rollback`, `mirror` | swaps sources for a checkpoint; keeps a folder equal to one |
+//! | `rollback`, `mirror` | swaps sources for a checkpoint; keeps a folder, or the images of disks, equal to one |
 //! | `users` | export and import of a user |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 

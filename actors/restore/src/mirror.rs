@@ -1,8 +1,11 @@
-//! Keeps a standby copy of a source: a folder that equals one checkpoint, and follows newer ones (decision 0150).
+//! Keeps a standby copy of a source: a folder that equals one checkpoint, and follows newer ones. This file
+//! has the mirror of a folder, and `images` that of a disk or a machine.
 //!
 //! A program may take the folder over at any time, so it must never be half updated. An update builds the next version
 //! beside the folder, and swaps the two with a rename. Somebody may have saved files in the old tree, so that is
 //! compared with its checkpoint. Files that no checkpoint holds are put aside, and only the rest is ever deleted.
+//!
+//! Unchanged files are hard links between the versions, so an edit in place shows in the older ones too.
 //!
 //! The intent log must be durable before an exchange and before a deletion. The tree that is being built holds only
 //! stored content, and after a crash each of its files is checked again.
@@ -10,6 +13,7 @@
 mod build;
 mod changed_paths;
 mod compare;
+mod images;
 mod last_good;
 mod layout;
 pub mod moving;
@@ -37,11 +41,12 @@ use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::mirrors::{
     MirrorContent, MirrorExchange, MirrorLock, MirrorLog, MirrorRecords, MirrorSubtree, OlderVersion, VersionStage,
 };
-use zoneward_zone::util::log::chain;
+use zoneward_zone::util::log::{chain, dropped};
 
 pub use self::changed_paths::UpdateTrail;
 pub use self::compare::{Divergence, PathSample};
 use self::compare::{SourceCatalogs, TreeAction};
+pub use self::images::image_divergence;
 use self::layout::{MirrorPlace, NEXT};
 pub use self::layout::{WORK_SUFFIX, work_path};
 
@@ -196,6 +201,9 @@ impl MirrorTrees {
         }
         self.settle(&MirrorPlace::open(self.path())?)?;
         self.intent_log.follows = false;
+        if self.intent_log.images.is_some() {
+            self.distrust_images();
+        }
         for older in &mut self.intent_log.older {
             if older.stage == VersionStage::Unsorted {
                 older.content.is_built = false;
@@ -205,9 +213,16 @@ impl MirrorTrees {
         Ok(self.save()?)
     }
 
+    /// Finishes or undoes an update that a crash has interrupted.
+    pub fn recover(&mut self) -> Result<(), MirrorError> {
+        self.settle(&self.followed()?)
+    }
+
     /// Fails unless the folder is a mirror, and its files are there.
-    pub fn require_present(&self) -> Result<(), MirrorError> {
-        if self.followed()?.current()?.walk(None)?.next().is_none() {
+    pub fn require_present(&mut self) -> Result<(), MirrorError> {
+        self.recover()?;
+        let is_torn = self.intent_log.images.is_some() && self.intent_log.current.is_none();
+        if is_torn || self.followed()?.current()?.walk(None)?.next().is_none() {
             return Err(MirrorError::Unfit(t!("the mirror {} is empty", self.path().display())));
         }
         Ok(())
@@ -220,7 +235,11 @@ impl MirrorTrees {
         let tree = self.followed()?.current()?;
         let differs = || MirrorError::Unfit(t!("the mirror {} differs from its checkpoint", self.path().display()));
         let held = self.intent_log.current.ok_or_else(differs)?;
-        if stored.is_whole(&tree, held)? { Ok(()) } else { Err(differs()) }
+        let is_whole = match &self.intent_log.images {
+            Some(images) => held.is_built && images::has_stamps(&tree, images),
+            None => stored.is_whole(&tree, held)?,
+        };
+        if is_whole { Ok(()) } else { Err(differs()) }
     }
 
     fn followed(&self) -> Result<MirrorPlace, MirrorError> {
@@ -230,8 +249,16 @@ impl MirrorTrees {
         MirrorPlace::open(self.path())
     }
 
-    /// Forgets all trees. Their files stay.
+    /// Forgets all trees. Their files stay, except for undo logs, which nothing could use.
     pub fn forget(&mut self) -> Result<(), StateDirError> {
+        if self.intent_log.images.is_some() {
+            let tidied = MirrorPlace::open(self.path()).and_then(|place| {
+                self.settle(&place)?;
+                self.intent_log.older.clear();
+                self.delete_unused_logs(&place)
+            });
+            dropped("tidy a removed mirror", tidied);
+        }
         self.intent_log = MirrorLog::default();
         self.save()
     }
@@ -263,6 +290,9 @@ impl MirrorTrees {
         self.settle(&place)?;
         let opener = zone.opener();
         let stored = SourceCatalogs { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
+        if self.intent_log.images.is_some() {
+            return self.update_images(&stored, &place, request, progress);
+        }
         let layers = self.layers(&stored);
         let is_own_log = match trail.after.take() {
             Some((intent_log, as_stored)) => intent_log == self.intent_log && as_stored == request.as_stored,
@@ -395,6 +425,9 @@ impl MirrorTrees {
     /// Deletes the older trees of a folder that has become live. Of the last `good` version, the files that differ
     /// stay.
     pub fn clear(&mut self, zone: &Zone, good: Option<LayerId>, progress: &RestoreProgress) -> Result<(), MirrorError> {
+        if !self.intent_log.follows && self.intent_log.images.is_some() {
+            return self.delete_unused_logs(&MirrorPlace::open(self.path())?);
+        }
         if self.intent_log.follows || self.intent_log.current.is_none() {
             return Ok(());
         }
@@ -421,6 +454,9 @@ impl MirrorTrees {
     /// Records an exchange that has happened, and forgets one that has not. It is idempotent, and also runs after a
     /// crash.
     fn settle(&mut self, place: &MirrorPlace) -> Result<(), MirrorError> {
+        if self.intent_log.images.is_some() {
+            return self.settle_images(place, &mut PathSample::default());
+        }
         let Some(MirrorExchange { new, inode, old }) = self.intent_log.exchange.clone() else { return Ok(()) };
         if place.finish_exchange(inode, &old.name)? {
             self.intent_log.current = Some(MirrorContent { version: new, is_built: true });

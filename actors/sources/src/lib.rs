@@ -34,6 +34,7 @@
 //! | `kinds::remote` | a kind. It uses `bucket`, because both seal their credentials and match patterns alike |
 //! | `dispatch` | finds the kind of a source; admits, probes and prepares it |
 //! | `leftovers`, `sanity`, `workload_restore` | for all kinds: cleaning up; the sanity checks; loading, starting and drilling |
+//! | `standby` | stops, starts and fences a disk or a machine that has mirrors |
 //! | `partial_survey` | partial scans of a continuous folder, with admission and sanity checks |
 //! | `discovery` | finds servers, projects and machines that no source covers |
 //! | `found_databases` | makes a source for a database server that runs inside a folder source |
@@ -62,6 +63,7 @@ pub mod preparation;
 pub mod ready;
 mod restore_request;
 pub mod sanity;
+pub mod standby;
 pub mod survey;
 pub mod workload_restore;
 

@@ -16,7 +16,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::dropped;
 
-use self::takeover::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
+use self::takeover::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files, was_mirror};
 pub use self::takeover::{backup_in_doubt, may_be_older_copy, note_back, noted_back};
 use self::turnover::{Turnover, rewritten_percent};
 use crate::Pass;
@@ -255,8 +255,8 @@ fn compare_with_last(
         refuse_lost(zone, source, before, now)?;
     }
     let bytes = turnover(zone, nature, last, reading);
-    // Whoever pipes a stream in has chosen its content.
-    let is_new = is_new_here(zone, source) && !source.is_piped();
+    // Whoever pipes a stream in, or takes over with an older version, has chosen the content.
+    let is_new = is_new_here(zone, source) && !source.is_piped() && !was_mirror(zone, source);
     if let Some(why) = loss_by_bytes(nature, is_new, facts, bytes) {
         return Err(refusal(source, why));
     }

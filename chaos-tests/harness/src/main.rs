@@ -70,6 +70,8 @@ enum Cli {
     Delay { ms: usize },
     #[command(hide = true)]
     Service { host: String, folder: PathBuf },
+    #[command(hide = true)]
+    DiskService { host: String, place: PathBuf },
 }
 
 #[derive(Args)]
@@ -264,6 +266,7 @@ fn main() -> ExitCode {
         Cli::Agent { socket, local, drops } => world::api::agent(&socket, &local, drops).map(|()| 0),
         Cli::Delay { ms } => steps::delay::relay(ms).map(|()| 0),
         Cli::Service { host, folder } => workload::mirror::service(&host, &folder).map(|()| 0),
+        Cli::DiskService { host, place } => workload::mirror::disk_service(&host, &place).map(|()| 0),
     };
     ExitCode::from(ended.unwrap_or_else(|e| {
         eprintln!("error: {e:#}");

@@ -43,6 +43,9 @@ pub struct Zone {
     pub release: String,
     pub sources: Sources,
     pub mirror: bool,
+    /// The mirrored source is a disk, and not a folder.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mirror_disk: bool,
     /// Each of the first devices gives the store a disk.
     pub store: bool,
     pub clients: Vec<Client>,
@@ -74,6 +77,7 @@ impl Default for Zone {
             release: "new".into(),
             sources: Sources::OwnPaths,
             mirror: false,
+            mirror_disk: false,
             store: false,
             day: None,
             life: false,
@@ -166,6 +170,7 @@ impl Schedule {
         ensure!(zone.servers <= 2 && (1..=2).contains(&zone.disks), "a zone has up to 2 servers, and 1 or 2 disks");
         ensure!(zone.targets().len() <= 3, "a zone has up to 3 targets, because each gets a copy");
         ensure!(!zone.mirror || zone.devices >= 3, "a mirror needs 3 devices");
+        ensure!(zone.mirror || !zone.mirror_disk, "`mirror_disk` needs `mirror`");
         ensure!(
             !zone.store
                 || (zone.devices >= 3 && zone.sources == Sources::OwnPaths && zone.clients.contains(&Client::Objects)),

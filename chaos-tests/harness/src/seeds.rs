@@ -23,13 +23,14 @@ fn moments(kind: &str, on: &str, zone: &Zone) -> &'static [&'static str] {
     }
 }
 
-/// Of ten seeds in a row, one has a mirror, and two upgrade from the last of `releases`, if there is one. Two kinds of
+/// Of ten seeds in a row, one mirrors a folder and one a disk, and two upgrade from the last of `releases`, if there is one. Two kinds of
 /// fault come in turn, so that few seeds bring all. The third is drawn, and the fourth is a power cut. Of the seeds
 /// without a mirror or an upgrade, every third also erases a file and gives one source its own policy.
 pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
     let dice = &mut Dice(seed);
     let upgrades = seed.is_multiple_of(5) && !releases.is_empty();
-    let mirror = seed % 10 == 7;
+    let mirror_disk = seed % 10 == 4;
+    let mirror = mirror_disk || seed % 10 == 7;
     let fits = |k: &&Kind| k.is_drawn && (!upgrades || k.suits_releases) && (!mirror || k.suits_mirrors);
     let all: Vec<&Kind> = steps::kinds().filter(fits).collect();
     let turn = (seed % all.len() as u64) as usize;
@@ -44,6 +45,7 @@ pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
         disks: 1 + usize::from(takes_turns),
         sources: if !upgrades && dice.one_in(4) { Sources::SamePath } else { Sources::OwnPaths },
         mirror,
+        mirror_disk,
         ..Zone::default()
     };
     let mut schedule = Schedule { seed, zone, ..Schedule::default() };

@@ -40,7 +40,7 @@ pub async fn begin(api: Data<Api>, v: PageRequest, source: Path<String>, fields:
         "takeover" => {
             JobAction::Takeover { with, apply, checkpoint: given("checkpoint"), newest: fields.has("newest") }
         }
-        "rejoin" => JobAction::Rejoin { apply },
+        "rejoin" => JobAction::Rejoin { to: Some(fields.text("to")).filter(|to| !to.is_empty()), apply },
         _ => return Err(Problem::value("/action", "choose one of the options on the page")),
     };
     Ok(v.redirect(format!("jobs/{}", jobs::begin(&api, Caller::Browser, &source, action).await?.id)))
@@ -116,7 +116,7 @@ fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Html, String) {
         }
         (_, JobAction::Switch { to, .. }) => good(
             named(say!(v, "@ is live on @"), &[&job.result.names.join(", "), to]),
-            say!(v, "Work there from now on. The folder on this node is now its mirror."),
+            say!(v, "Work there from now on. The list of mirrors shows whether this node follows it."),
         ),
         (_, JobAction::Takeover { apply: false, .. }) => (
             StatusColor::Warn,
@@ -133,7 +133,7 @@ fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Html, String) {
         (_, JobAction::Takeover { .. }) => {
             good(made(say!(v, "@ is live on this node")), say!(v, "It has the files from {time}."))
         }
-        (_, JobAction::Rejoin { apply: false }) => (
+        (_, JobAction::Rejoin { apply: false, .. }) => (
             StatusColor::Warn,
             plain(say!(v, "Make this folder a mirror of the live folder again?")),
             say!(
@@ -195,9 +195,10 @@ fn next(v: &PageRequest, job: &JobView) -> Html {
         (JobState::Done, JobAction::Takeover { checkpoint: None, .. }) if !job.result.suspect.is_empty() => {
             html! { @for source in &job.result.suspect { (link(alarm::address(source), alarm::label(v, false))) } }
         }
-        (JobState::Done, JobAction::Rejoin { apply: false }) => {
-            let label = say!(v, "Move them aside and resync");
-            parts::post(v, &addresses::new_job(&job.source), label, false, &[("action", "rejoin"), ("apply", "on")])
+        (JobState::Done, JobAction::Rejoin { to, apply: false }) => {
+            let mut fields = vec![("action", "rejoin"), ("apply", "on")];
+            fields.extend(to.as_deref().map(|to| ("to", to)));
+            parts::post(v, &addresses::new_job(&job.source), say!(v, "Move them aside and resync"), false, &fields)
         }
         (JobState::Failed, JobAction::Load { on: Some(on), .. }) => {
             link(addresses::load(&job.source, on), say!(v, "Choose again"))
@@ -322,7 +323,7 @@ pub fn examples() -> Vec<super::Example> {
             page(v, &JobView { undone: Some(undone), ..moved(JobAction::Undo { to: None }) })
         }),
         ("job-rejoin", |v| {
-            page(v, &job("/srv/shop", JobAction::Rejoin { apply: false }, JobState::Done, "orders/1042.json"))
+            page(v, &job("/srv/shop", JobAction::Rejoin { to: None, apply: false }, JobState::Done, "orders/1042.json"))
         }),
         ("job-bad", |v| {
             let failure = JobFailure {

@@ -1,13 +1,15 @@
-//! Operations on mirrors: folders on other nodes that follow a source, and can take its place (decision 0150).
+//! Operations on mirrors: folders on other nodes that follow a source, and can take its place.
 //!
 //! Each operation affects this node's own folder, so the only callers are those who may set this node up, and the
 //! daemon's [`MirrorKeeper`].
 
+mod images;
 mod last_moment;
 mod moves;
 mod portability;
 mod program;
 mod ransomware_check;
+mod rejoin;
 mod service;
 mod setup;
 mod update;
@@ -32,9 +34,10 @@ use zoneward_zone::util::log::chain;
 
 pub use self::moves::{MovedSource, Takeover, switch, takeover};
 pub use self::ransomware_check::SuspectFiles;
+pub use self::rejoin::{divergence, rejoin};
 pub use self::service::MirrorKeeper;
 pub use self::setup::{AddMirror, SettingsChange, add, inherit, refuse_target, remove, set};
-pub use self::update::{divergence, rejoin, update};
+pub use self::update::update;
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_reachable, status_lines};
 use crate::OpContext;
 use crate::errors::{Failure, table};

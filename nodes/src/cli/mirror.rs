@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 pub enum MirrorCommand {
     /// List each source's live folder, mirrors, and recent switches and takeovers
     Ls,
-    /// Mirror another node's source to a folder on this node. The mirrored files are not encrypted
+    /// Mirror another node's folder, disk or virtual machine to a folder on this node. The mirrored files are not encrypted
     Add {
         /// Path, NODE:PATH or id of the source, or the path of one of its mirrors
         source: OsString,
@@ -54,7 +54,7 @@ pub enum MirrorCommand {
         /// Take over from the latest recovery point, even if its files look encrypted or damaged
         #[arg(long, conflicts_with = "checkpoint")]
         newest: bool,
-        /// Perform the merge. Without this, nothing is changed
+        /// Perform the takeover. Without this, nothing is changed
         #[arg(long)]
         apply: bool,
     },
@@ -63,7 +63,10 @@ pub enum MirrorCommand {
     Rejoin {
         /// Path, NODE:PATH or id of the source, or the path of one of its mirrors
         source: OsString,
-        /// Perform the merge. Without this, nothing is changed
+        /// New folder for the mirror of a disk or a virtual machine, whose original disks are never overwritten
+        #[arg(long, value_name = "DIR")]
+        to: Option<PathBuf>,
+        /// Turn the folder into a mirror. Without this, nothing is changed
         #[arg(long)]
         apply: bool,
     },
@@ -96,7 +99,8 @@ pub struct MirrorSettingsArgs {
     /// removes the command
     #[arg(long, value_name = "CMD")]
     pub check: Option<String>,
-    /// Keep set-uid bits, capabilities and device files. Anyone who is root on the live node can then become root here
+    /// Keep set-uid bits, capabilities and device files, or a virtual machine's host devices. Anyone who is root on the
+    /// live node can then become root here
     #[arg(long)]
     pub as_stored: bool,
 }

@@ -61,17 +61,24 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let node = node.map_or(Ok(zone.node()), |name| node_by_name(zone.state(), &name))?;
             let id = find(zone, &source)?;
             let path = watched(g, zone, |cx, watch| mirrors::remove(cx, id, node, watch))?;
-            out.say(t!(
-                "the files remain in {}, and their older versions in {}",
-                shown(&path),
-                shown(&work_path(&path))
-            ));
+            out.say(if has_images(zone, id) {
+                t!("the disks remain in {}", shown(&path))
+            } else {
+                t!("the files remain in {}, and their older versions in {}", shown(&path), shown(&work_path(&path)))
+            });
         }
         MirrorCommand::Switch { sources, to } => {
             let sources = find_all(zone, &sources)?;
             let to = node_by_name(zone.state(), &to)?;
             let moved = watched(g, zone, |cx, watch| mirrors::switch(cx, (&sources, to, MoveReason::Switch), watch))?;
-            return Ok(report_moved(out, zone.state(), &moved, to, true));
+            let code = report_moved(out, zone.state(), &moved, to, true);
+            for source in zone.state().sources.values().filter(|s| s.has_images() && sources.contains(&s.id)) {
+                let name = show_path(&source.path);
+                out.say(t!(
+                    "the disks on this node are no longer used. To mirror {name} here: zoneward mirror rejoin {name}"
+                ));
+            }
+            return Ok(code);
         }
         MirrorCommand::Takeover { sources, checkpoint, newest, apply } => {
             let checkpoint = checkpoint.map(|text| zone.state().find_checkpoint(&text).map(|c| c.id)).transpose()?;
@@ -79,20 +86,25 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let moved = watched(g, zone, |cx, watch| mirrors::takeover(cx, &request, watch))?;
             return Ok(report_moved(out, zone.state(), &moved, zone.node(), apply));
         }
-        MirrorCommand::Rejoin { source, apply } => {
+        MirrorCommand::Rejoin { source, to, apply } => {
             let id = find(zone, &source)?;
             if apply {
-                let updated = watched(g, zone, |cx, watch| mirrors::rejoin(cx, id, watch))?;
+                let updated = watched(g, zone, |cx, watch| mirrors::rejoin(cx, id, to.as_deref(), watch))?;
                 out.json(
                     &json!({"schema": "zoneward.mirror-update/1", "mirrors": [report_updated(out, zone, id, &updated)]}),
                 );
             } else {
-                report_divergence(out, &watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?);
+                let found = watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?;
+                report_divergence(out, &found, has_images(zone, id));
             }
             return Ok(exit::OK);
         }
     }
     if out.json { list(g, out, zone) } else { Ok(exit::OK) }
+}
+
+fn has_images(zone: &Zone, id: SourceId) -> bool {
+    zone.state().sources.get(&id).is_some_and(Source::has_images)
 }
 
 pub(super) fn change(
@@ -254,7 +266,7 @@ fn offer_both(out: Out, folder: &str, good: Option<u64>) {
     ));
 }
 
-fn report_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
+fn report_divergence(out: Out, Divergence { here, there, both }: &Divergence, has_images: bool) {
     for (title, list) in [
         (t!("changed on both nodes: {}", count(both.count)), both),
         (t!("changed only on this node: {}", count(here.count)), here),
@@ -268,9 +280,12 @@ fn report_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
             out.answer("  …");
         }
     }
-    out.say(
-        "with --apply, this node's changes are moved aside, and the folder mirrors the live one. Nothing is merged",
-    );
+    out.say(if has_images {
+        "with --apply, this node gets a mirror again, and keeps each disk that has changed here. Original disks need \
+         --to DIR"
+    } else {
+        "with --apply, this node's changes are moved aside, and the folder mirrors the live one. Nothing is merged"
+    });
     out.json(&json!({"schema": "zoneward.rejoin/1", "here": names(here), "there": names(there), "both": names(both)}));
 }
 
@@ -311,6 +326,9 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
         let note = |text: Text| out.answer(format!("  {}", listed(on_one_line(&text))));
         if let Some(why) = &folder.why {
             note(why.clone());
+        }
+        if let Some(why) = &folder.obstacle {
+            note(t!("the virtual machine could not start on {node}: {why}", node = folder.device));
         }
         if let Some(seconds) = &folder.auto_seconds {
             note(t!("--auto {seconds}"));

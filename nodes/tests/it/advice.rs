@@ -227,7 +227,7 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 17] = [
+const LEFT_OUT: [(&str, &str); 18] = [
     ("`recover/older_copies.rs` has the fire that this needs, and types its advice", "maybe-older"),
     ("`fire.rs` has the zones that this needs, and types its advice", "not-back"),
     (
@@ -244,6 +244,7 @@ const LEFT_OUT: [(&str, &str); 17] = [
     ("it needs weeks or years to pass", "deleting-waits state-large handovers-many token-expires source-unscheduled"),
     ("`mirrors/ruin.rs` types its command", "takeover-waits"),
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
+    ("`standby.sh` has the machine that this needs", "mirror-cannot-start"),
     (
         "the tests in `workloads/` have the servers that these need",
         "log-unsafe load-cut drill-failed drill-not-run drill-late database-in-folder database-uncovered \

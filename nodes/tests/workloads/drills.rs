@@ -91,7 +91,10 @@ fn a_drill_fails_where_the_settings_of_its_source_refuse_the_dump() {
 fn a_drill_judges_the_backup_and_not_the_live_server() {
     let Some(sh) = POSTGRES.shell() else { return };
     let live = Server::filled(&sh, POSTGRES, "live");
-    sh.follows("sources/databases.md", &[("add postgres://main", &format!("add postgres://main --from {}", live.socket))]);
+    sh.follows(
+        "sources/databases.md",
+        &[("add postgres://main", &format!("add postgres://main --from {}", live.socket))],
+    );
     live.types("spoil");
     sh.says(0, &["check", "--drill"], "is verified: checkpoint 1");
     let proven = sh.status()["databases"][0]["drill"]["proven"].clone();

@@ -637,8 +637,8 @@ a_backup_under_libvirt_starts_few_programs() {
     done
     PATH=$PWD/counted:$PATH zoneward -q backup
     cat starts
-    # Two lists, two definitions and two shells. A long transaction has its own.
-    below "$(grep -c ^virsh starts)" 8
+    # Three lists, two definitions and two shells. A long transaction has its own.
+    below "$(grep -c ^virsh starts)" 9
     same "$(grep -c ^qemu-img starts)" 1
     holds "vm://$uuid/vda.raw" vda
     is_tidy_in_libvirt

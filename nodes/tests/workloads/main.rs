@@ -23,5 +23,6 @@ mod kills;
 mod reach;
 mod servers;
 mod shell;
+mod standby;
 mod streams;
 mod table;

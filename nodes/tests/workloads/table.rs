@@ -82,6 +82,7 @@ impl Column {
             (13, "stream") => Limit::Whole("it has no names inside"),
             (13, "vm") => Limit::Whole("a machine whose disks have no plain names is refused"),
             (14, _) if rescue_script().is_none() => Limit::Whole("there is no Python for the rescue script"),
+            (15, script) if !["folder", "disk", "vm"].contains(&script) => Limit::Part("its mirror is refused"),
             (1 | 5 | 12..=14, _) if self.is_continuous => Limit::Part("with backups only, and no later moments"),
             _ => return None,
         })

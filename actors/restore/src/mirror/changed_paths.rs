@@ -1,5 +1,5 @@
 //! Walking all trees for each update of a large mirror is slow. This file lets an update look only at the paths that
-//! have changed: its *focus* (decision 0370).
+//! have changed: its *focus*.
 //!
 //! The *trail* remembers where each older tree differs from the folder, and the new catalog layers add their paths. It
 //! also keeps a hash of each folder's `ctime`, to notice names that somebody has added or removed. A trail is only a

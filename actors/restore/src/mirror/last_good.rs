@@ -48,7 +48,8 @@ impl MirrorTrees {
         let place = self.followed()?;
         self.settle(&place)?;
         let version = request.version;
-        if self.folder_holds(version.layer) {
+        // Images cannot have a version beside them. Their logs from before an alarm are kept instead.
+        if self.folder_holds(version.layer) || self.intent_log.images.is_some() {
             return Ok(());
         }
         let opener = zone.opener();

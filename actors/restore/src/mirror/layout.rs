@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, RenameFlags, fstat, fsync, open, openat, renameat_with, syncfs};
+use rustix::fs::{AtFlags, Mode, RenameFlags, fstat, fsync, open, openat, renameat_with, syncfs, unlinkat};
 use rustix::io::Errno;
 use zoneward_sectors::beneath::open_beneath;
 use zoneward_sectors::fsx::{FileCall, gate};
@@ -128,6 +128,10 @@ impl MirrorPlace {
         make_in(&self.around, &self.name)
     }
 
+    pub fn work(&self) -> &DiskTree {
+        &self.work
+    }
+
     pub fn next(&self) -> Result<DiskTree, MirrorError> {
         make_in(&self.work, NEXT.as_bytes())
     }
@@ -206,6 +210,30 @@ impl MirrorPlace {
             sync(tree, fsync)?;
         }
         Ok(is_done)
+    }
+
+    /// Makes the folder the next tree, unless there is one. Nobody finds its files by their path until
+    /// [`Self::publish`].
+    pub fn withdraw(&self) -> Result<(), MirrorError> {
+        if !self.has(NEXT) {
+            self.current()?;
+            self.around.rename(&self.name, &self.work, NEXT.as_bytes())?;
+        }
+        [&self.work, &self.around].into_iter().try_for_each(|tree| sync(tree, fsync))
+    }
+
+    /// Gives the next tree, if there is one, the folder's name. A folder of that name is put aside unless it is empty.
+    pub fn publish(&self, aside: &mut PathSample) -> Result<(), MirrorError> {
+        if !self.has(NEXT) {
+            return Ok(());
+        }
+        if !matches!(unlinkat(self.around.root()?, &self.name[..], AtFlags::REMOVEDIR), Ok(()) | Err(Errno::NOENT)) {
+            let name = self.aside_name();
+            self.around.rename(&self.name, &self.work, name.as_bytes())?;
+            aside.add(self.work.path_of(name.as_bytes()).as_os_str().as_bytes());
+        }
+        self.work.rename(NEXT.as_bytes(), &self.around, &self.name)?;
+        [&self.work, &self.around].into_iter().try_for_each(|tree| sync(tree, fsync))
     }
 
     pub fn aside_folder<'a>(&'a self, names: &'a mut PathSample) -> DisplacedFolder<'a> {

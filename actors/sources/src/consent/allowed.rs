@@ -127,6 +127,13 @@ pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), StateDirErr
     write(home, all)
 }
 
+/// Ends this node's consent to read a workload. It may still be drilled here.
+pub fn withdraw_reading(home: &Path, source: &Source) -> Result<(), StateDirError> {
+    let mut all = read(home)?;
+    all.remove(&workload_line(source, WorkloadUse::Read));
+    write(home, all)
+}
+
 /// Whether a workload is allowed for a purpose. Consent to read it includes consent to drill it.
 pub fn has_workload(home: &Path, source: &Source, purpose: WorkloadUse) -> Result<bool, StateDirError> {
     let all = read(home)?;

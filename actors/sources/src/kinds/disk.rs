@@ -42,7 +42,7 @@ use crate::ready::ReadySource;
 use crate::survey::Survey;
 use crate::{Pass, PassPurpose};
 
-pub const IMAGE: &str = "disk.raw";
+pub const IMAGE: &str = zoneward_model::sources::mirrors::DISK_IMAGE;
 /// Lists the holes of the image that are free space. All other holes are zeros.
 const FREE: &str = "free.txt";
 /// A file name suffix, its format in QEMU's terms, and its first bytes. The content never chooses the format: a guest
@@ -138,7 +138,7 @@ fn file_systems(layout: &PartitionLayout) -> Option<SourceFacts> {
     (!ids.is_empty()).then_some(facts)
 }
 
-fn path_of(source: &Source) -> &Path {
+pub(crate) fn path_of(source: &Source) -> &Path {
     Path::new(source.reading.from.as_deref().unwrap_or_default())
 }
 
@@ -146,7 +146,7 @@ fn may_lose(source: &Source) -> bool {
     source.excludes.iter().any(|pattern| pattern == salvage::PATTERN)
 }
 
-fn format_of(path: &Path) -> &'static str {
+pub(crate) fn format_of(path: &Path) -> &'static str {
     let is_device = path.metadata().is_ok_and(|m| !m.is_file());
     if is_device {
         return "raw";

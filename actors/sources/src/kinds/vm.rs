@@ -1,4 +1,4 @@
-//! The kind of source that is a QEMU machine, behind libvirt or a QMP socket (decision 0176).
+//! The kind of source that is a QEMU machine, behind libvirt or a QMP socket.
 
 pub mod boot;
 mod definition;
@@ -6,6 +6,7 @@ mod machine;
 pub mod new_machine;
 pub(crate) mod restore;
 mod snapshot;
+pub mod standby;
 mod threads;
 
 use std::ffi::OsStr;
@@ -70,8 +71,9 @@ impl SourceKind for Vm {
         let home = pass.zone.home.dir().to_owned();
         let node = pass.zone.node();
         let purpose = pass.purpose;
-        let backup =
-            VmBackup { home, node, purpose, source: source.clone(), timeouts: WaitLimits::of(source, pass.stop) };
+        let timeouts = WaitLimits::of(source, pass.stop);
+        let mirror = if pass.allow_empty { None } else { unread_mirror(source, node) };
+        let backup = VmBackup { home, node, purpose, source: source.clone(), timeouts, mirror };
         Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
     }
 
@@ -110,6 +112,14 @@ impl SourceKind for Vm {
     }
 }
 
+/// The folder of a mirror that has become live on this node, if the machine has had no backup here since.
+fn unread_mirror(source: &Source, node: NodeId) -> Option<PathBuf> {
+    if source.mirrors.moves.last()?.to != node || source.grounds.contains_key(&node) {
+        return None;
+    }
+    Some(OsStr::from_bytes(&source.mirrors.folders.get(&node)?.path).into())
+}
+
 /// Removes a source's bitmaps from its machine.
 fn clear(home: &Path, source: &Source) -> Result<(), ZoneError> {
     let file = last_seen(home, source);
@@ -121,9 +131,14 @@ fn clear(home: &Path, source: &Source) -> Result<(), ZoneError> {
     monitor.and_then(|monitor| monitor.map(clear).transpose()).map(drop).map_err(|e| e.of(&source.path))
 }
 
-/// A QMP socket, and the machine that was behind it.
+/// A QMP socket, and the machine that was behind it. A machine that was removed from libvirt has no socket.
 fn last_seen(home: &Path, source: &Source) -> HomeFile<(PathBuf, Machine)> {
     HomeFile::at(&files::MACHINES, files::MACHINES.path(home).join(format!("{}.json", source.id)))
+}
+
+fn remember(home: &Path, source: &Source, socket: &Path, machine: &Machine) -> Result<()> {
+    fsx::create_dir_all(&files::MACHINES.path(home), 0o700)?;
+    Ok(last_seen(home, source).store(&(socket.to_owned(), machine.clone())).map_err(std::io::Error::from)?)
 }
 
 /// The machine without its excluded disks, and its monitor if it runs.
@@ -134,10 +149,8 @@ fn describe(source: &Source, home: &Path, timeouts: &WaitLimits) -> Result<(Mach
         (MachineAccess::Libvirt(domain), _) => domain.machine(timeouts)?,
         (MachineAccess::Socket(socket), Some(monitor)) => {
             let machine = as_its_user_may_read(machine::behind(monitor)?, &socket, timeouts)?;
-            let seen = (socket, machine);
-            fsx::create_dir_all(&files::MACHINES.path(home), 0o700)?;
-            last_seen(home, source).store(&seen).map_err(std::io::Error::from)?;
-            seen.1
+            remember(home, source, &socket, &machine)?;
+            machine
         }
         (MachineAccess::Socket(socket), None) => {
             let seen = last_seen(home, source).load_if_readable().filter(|seen| seen.0 == socket);
@@ -242,11 +255,36 @@ struct VmBackup {
     purpose: PassPurpose,
     source: Source,
     timeouts: WaitLimits,
+    /// The machine must run from this folder.
+    mirror: Option<PathBuf>,
 }
 
 impl VmBackup {
+    /// Keeps a machine that has mirrors from running twice, and its outdated disks out of the backups.
+    fn fence(&self, machine: &mut Machine) -> Result<()> {
+        if let Some(folder) = &self.mirror
+            && !standby::runs_from(machine, folder)
+        {
+            return Err(WorkloadError::Failed(t!(
+                "the virtual machine has moved to {}, but uses other disks, which may be outdated",
+                folder.display()
+            )));
+        }
+        if let MachineAccess::Libvirt(domain) = MachineAccess::of(&self.source)
+            && machine.autostart
+            && !self.source.mirrors.is_empty()
+            && self.purpose == PassPurpose::Backup
+        {
+            domain.ask("autostart", &["--disable"], &self.timeouts)?;
+            machine.autostart = false;
+            machine.warnings.push(t!("libvirt's autostart was turned off: Zoneward starts a machine that has mirrors"));
+        }
+        Ok(())
+    }
+
     fn open(&self, before: &PreviousEntries) -> Result<OpenedImages> {
         let (mut machine, mut monitor) = describe(&self.source, &self.home, &self.timeouts)?;
+        self.fence(&mut machine)?;
         // Another machine can take this one's place only with another process, or with other files.
         let process = monitor.as_mut().map(Monitor::process).transpose()?;
         let births = Vec::from_iter(machine.disks.iter().map(|disk| disk.path.as_deref().and_then(birth_of)));

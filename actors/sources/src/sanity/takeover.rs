@@ -129,7 +129,7 @@ fn is_settled(zone: &Zone, source: &Source) -> bool {
 }
 
 /// Whether a switch or a takeover has made this node's mirror the live folder.
-fn was_mirror(zone: &Zone, source: &Source) -> bool {
+pub(super) fn was_mirror(zone: &Zone, source: &Source) -> bool {
     source.mirrors.moves.last().is_some_and(|last| last.to == zone.node())
 }
 

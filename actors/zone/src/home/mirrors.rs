@@ -1,9 +1,10 @@
-//! A node's own records of a source that has mirrors: settings, intent log and locks (decision 0150).
+//! A node's own records of a source that has mirrors: settings, intent log and locks.
 //!
 //! A mirror overwrites a folder and runs programs. Only a command that is run on this node may allow that, so these
 //! records are in the state directory and not in the zone's state. After a crash, the intent log shows which tree is
 //! which.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -61,6 +62,34 @@ pub struct MirrorLog {
     /// The turn in which `--auto` found suspect files, and left the takeover to the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_in_turn: Option<u64>,
+    /// Set for the mirror of a disk or a machine. Its older versions are undo logs, and not trees.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images: Option<ImageLog>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageLog {
+    /// The files whose content is in a checkpoint, as they were last seen. Only these may be overwritten.
+    pub stamps: BTreeMap<String, FileStamp>,
+    /// The undo log that must be rolled back before the images equal the current version.
+    pub undoing: Option<String>,
+    /// The disks that this node had while it was live, by the name of their image. The first fill copies from them.
+    pub former: BTreeMap<String, FormerDisk>,
+}
+
+/// Changes with each write to a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileStamp {
+    pub len: u64,
+    pub mtime: (i64, u32),
+    pub ctime: (i64, u32),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerDisk {
+    pub path: PathBuf,
+    /// In QEMU's terms.
+    pub format: String,
 }
 
 /// A path in a tree, with all below it.
@@ -176,6 +205,13 @@ impl MirrorRecords {
 
     pub fn set_program(&self, program: &ProgramState) -> Result<(), StateDirError> {
         self.store(PROGRAM, program)
+    }
+
+    /// Saves a file of a machine before the machine is removed from libvirt.
+    pub fn save_former(&self, name: &str, content: &[u8]) -> Result<(), StateDirError> {
+        self.make()?;
+        let path = self.dir.join(name);
+        fsx::write_durably(&path, content, 0o600).map_err(io_at("write", &path))
     }
 
     /// `None` while somebody else holds the lock.

@@ -341,7 +341,8 @@ impl Host {
         // With 11, a command that found no daemon works in the home.
         let (is_excused, status) = (status.code() == Some(11) || self.may_end.load(SeqCst), status.to_string());
         // The manual binds a mirror's program to the daemon.
-        self.signal_where(Signal::KILL, |words| words.contains("\0service\0"));
+        self.signal_where(Signal::KILL, |words| words.contains("\0service\0") || words.contains("\0disk-service\0"));
+        crate::workload::mirror::new_boot(self)?;
         let mut state = self.state();
         let by_itself = state.is_on;
         history.note(&self.name, What::Ended { status: status.clone(), asked: !by_itself || is_excused });

@@ -6,6 +6,7 @@
 use super::Command;
 use crate::planted::{Bug, planted};
 use crate::records::State;
+use crate::sources::mirrors::MirrorChange;
 
 /// The highest feature level this release supports. Each entry carries the level that its command needs.
 pub const LEVEL: u32 = 6;
@@ -33,6 +34,7 @@ impl Command {
             | Self::RenameSource { .. } => LEVEL,
             Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => LEVEL,
             Self::PutSource { source } if !source.filters.is_empty() => LEVEL,
+            Self::Mirror { change: MirrorChange::Report { report }, .. } if report.obstacle.is_some() => LEVEL,
             Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => LEVEL,
             Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => PREVIOUS_LEVEL,
             Self::Upgrade { level, .. } => PREVIOUS_LEVEL.max(*level),

@@ -1,5 +1,5 @@
-//! Failover for a folder: a *mirror* on another node follows a source's backups, and can take its place (decision
-//! 0150).
+//! Failover for a folder, a disk or a machine: a *mirror* on another node follows a source's backups, and can take its
+//! place.
 //!
 //! One folder of a source is *live*: the source's own. The state has only what the nodes must agree on. The folders'
 //! commands and journals stay in each node's state directory.
@@ -18,9 +18,12 @@ use zoneward_base::message::{Text, serialize_in_full};
 
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, CheckpointId, LayerId, NodeId, Source, SourceId, State, Task, path_text};
+use crate::sources::workloads::Workload;
 
 /// The subject of the refusal to give such a source to another node, or to make it write-only.
 pub const MIRRORED: &str = "a source that has mirrors";
+/// The name of a disk's image, in its checkpoints and in its mirrors.
+pub const DISK_IMAGE: &str = "disk.raw";
 
 /// The folders of one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,11 +43,12 @@ pub struct Mirrors {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorFolder {
+    /// See also [`Source::first_folder`].
     #[serde(with = "path_text")]
     pub path: Vec<u8>,
     /// Seconds after which a silent live node is replaced automatically.
     pub auto_s: Option<u32>,
-    /// The folder was live when another took over.
+    /// The folder was live when another took over. The disks of a machine are apart after a switch too.
     pub is_apart: bool,
     pub report: MirrorReport,
 }
@@ -64,6 +68,9 @@ pub struct MirrorReport {
     /// Why the last update failed. For the live folder: why its program does not work.
     #[serde(serialize_with = "serialize_in_full")]
     pub failure: Option<Text>,
+    /// Why the machine in the folder could not be started on its node.
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "serialize_in_full")]
+    pub obstacle: Option<Text>,
 }
 
 /// The content of a source in one checkpoint.
@@ -119,7 +126,7 @@ pub struct MirrorMove {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum MirrorChange {
-    /// Adds the folder, or changes its setting.
+    /// Adds the folder, or changes its setting. It also gives disks that are apart the folder in which they rejoin.
     Put {
         #[serde(with = "path_text")]
         path: Vec<u8>,
@@ -153,8 +160,17 @@ impl Source {
     /// The node of the live folder, if the source is one that can have mirrors.
     pub fn live_device(&self) -> Option<NodeId> {
         let [node] = self.nodes[..] else { return None };
-        let can_have_mirrors = self.path.starts_with(b"/") && !self.write_only;
+        let can_have_mirrors = (self.path.starts_with(b"/") || self.has_images()) && !self.write_only;
         if can_have_mirrors { Some(node) } else { None }
+    }
+
+    /// The path of the live folder when the source gets its first mirror. A disk has its device or file there, and a
+    /// machine its name.
+    pub fn first_folder(&self) -> &[u8] {
+        match &self.reading.from {
+            Some(from) if self.workload() == Some(Workload::Disk) => from.as_bytes(),
+            _ => &self.path,
+        }
     }
 
     pub fn is_live_on(&self, node: NodeId) -> bool {
@@ -274,7 +290,8 @@ impl ProgramPermit {
     }
 }
 
-/// A mirror's wait for the live node's answer to a challenge.
+/// A mirror's wait for the live node's answer to a challenge. The leader's count of silence would not do, because it
+/// restarts with each election.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ChallengeWait {
     /// The turn of the challenge, and when this node first saw it.

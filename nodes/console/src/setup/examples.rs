@@ -129,6 +129,7 @@ fn mirrored() -> Setup {
         path: source.clone(),
         state,
         why,
+        obstacle: None,
         seq: Some(84),
         as_of: Some(hours_ago(8.4)),
         as_of_ms: None,

@@ -49,6 +49,7 @@ fn folders(v: &PageRequest, s: &SourceView) -> Html {
                         (state(v, folder)) " · " (name(&folder.path))
                         @if folder.state != FolderState::Live { @if let Some(at) = &folder.as_of { " · " (v.moment(at)) } }
                         @if let Some(why) = &folder.why { br; (english(v, why)) }
+                        @if let Some(why) = &folder.obstacle { br; (say!(v, "The virtual machine could not start here:")) " " (english(v, why)) }
                         @for path in &folder.put_aside { br; (named(say!(v, "Moved aside: @"), &[path])) }
                     }
                 }
@@ -61,8 +62,12 @@ fn folders(v: &PageRequest, s: &SourceView) -> Html {
     }
 }
 
+fn has_images(s: &SourceView) -> bool {
+    s.path.starts_with("vm://") || s.path.starts_with("disk://")
+}
+
 fn can_have_one(s: &SourceView) -> bool {
-    s.path.starts_with('/') && s.nodes.len() == 1 && !s.write_only
+    (s.path.starts_with('/') || has_images(s)) && s.nodes.len() == 1 && !s.write_only
 }
 
 fn folder_on<'a>(s: &'a SourceView, device: &str) -> Option<&'a MirrorView> {
@@ -123,7 +128,7 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView) -> Page {
             },
             None => (form("add_mirror", html! {
                 (Field::new("to", say!(v, "A new or empty folder on this node"))
-                    .hint(say!(v, "Its files are not encrypted.")).input("text", &s.path))
+                    .hint(say!(v, "Its files are not encrypted.")).input("text", if has_images(s) { "" } else { &s.path }))
                 div { button { (say!(v, "Add this mirror")) } }
             })),
             Some(own) => {
@@ -135,6 +140,11 @@ pub fn page(v: &PageRequest, setup: &Setup, s: &SourceView) -> Page {
                 })) } @else { (form("rejoin", html! {
                     p { (named(say!(v, "@ has taken over. The folder on this node is not backed up, and may contain \
                          changes that are missing from the live folder."), &[&live])) }
+                    @if has_images(s) {
+                        (Field::new("to", say!(v, "A new or empty folder on this node"))
+                            .hint(say!(v, "The original disks are never overwritten. Leave this empty if the disks are \
+                                 already in the folder of a mirror.")).input("text", ""))
+                    }
                     div { button { (say!(v, "Compare the folders")) } }
                 })) }
                 details { summary { (say!(v, "Remove this mirror")) } (form("remove_mirror", html! {

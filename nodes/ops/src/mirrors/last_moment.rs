@@ -1,5 +1,5 @@
 //! A mirror follows backups, but a continuous source has newer work in its journal. A takeover should not lose that
-//! work (decision 0305).
+//! work.
 //!
 //! So the mirror is advanced to the last recovery point on the targets. One in which the folder is emptied is skipped,
 //! and so is a corrupted one unless the user asks for it. The live node is lost, so an unreadable journal only gives a

@@ -1,5 +1,5 @@
 //! A *move* makes a mirror the live folder of its source. The program that writes the folder must never run on two
-//! nodes, and no write may be lost silently (decision 0150).
+//! nodes, and no write may be lost silently.
 //!
 //! A [`switch`] is run on the live node. It updates the mirror while the program runs, then stops the program, backs up
 //! the last changes, and moves only when the mirror has them. A [`takeover`] is run on the mirror's node when the live
@@ -20,6 +20,7 @@ use zoneward_model::sources::mirrors::{MirrorChange, MirrorVersion, MoveReason};
 use zoneward_restore::mirror::moving::Readiness;
 use zoneward_restore::mirror::{MirrorTrees, UpdateTrail};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sources::standby;
 use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords};
 
 use super::last_moment::{TakeoverMoment, catch_up};
@@ -27,7 +28,9 @@ use super::program::{self, ProgramCommands};
 use super::ransomware_check::{SuspectFiles, alarm_in, finding};
 use super::setup::refuse_overlap;
 use super::update::{bring, newest, outcome};
-use super::{MirrorObserver, change, in_brief, is_reachable, known, own_mirror, path_of, portability, refused, word};
+use super::{
+    MirrorObserver, change, images, in_brief, is_reachable, known, own_mirror, path_of, portability, refused, word,
+};
 use crate::errors::{Failure, exit, table};
 use crate::health::alarms;
 use crate::text::units::{plural, show_path};
@@ -189,7 +192,11 @@ impl MoveWaiter<'_, '_> {
             }
             Ok(is_ready)
         };
-        self.until(deadline, are_ready)?.map_err(not_moved)
+        let state = self.until(deadline, are_ready)?.map_err(not_moved)?;
+        match self.sources.iter().find_map(|id| images::known_obstacle(&state, *id, self.to)) {
+            Some(why) => Err(not_moved(why)),
+            None => Ok(state),
+        }
     }
 
     /// Waits until the new node has run its `--start`.
@@ -281,6 +288,7 @@ impl MoveWaiter<'_, '_> {
 
 /// A source that a switch moves off this node.
 struct LiveFolder<'a> {
+    source: &'a Source,
     id: SourceId,
     path: &'a Path,
     records: MirrorRecords,
@@ -296,8 +304,9 @@ pub fn switch(
     let waiter = MoveWaiter { cx, watch, sources, to };
     let mut folders = Vec::new();
     for id in sources {
-        let path = check_switch(cx, &state, known(&state, *id)?, to)?;
-        folders.push(LiveFolder { id: *id, path, records: MirrorRecords::of(cx.home(), *id) });
+        let source = known(&state, *id)?;
+        let path = check_switch(cx, &state, source, to)?;
+        folders.push(LiveFolder { source, id: *id, path, records: MirrorRecords::of(cx.home(), *id) });
     }
     let name = state.label(to);
     if !answers(cx, to) {
@@ -311,7 +320,13 @@ pub fn switch(
     // The slow steps come while the program still runs. Nobody can interrupt a daemon, so its switch has a timeout.
     let deadline = if how == MoveReason::Check { Some(Instant::now() + program::LIMIT) } else { None };
     (watch.say)(t!("bringing the mirror on {name} up to date"));
-    waiter.judge(&waiter.back_up(deadline)?.0, how)?;
+    // A disk cannot be read while it is in use.
+    let is_readable = |folder: &&LiveFolder<'_>| !folder.source.has_images() || standby::is_machine(folder.source);
+    let readable = Vec::from_iter(folders.iter().filter(is_readable).map(|folder| folder.id));
+    if !readable.is_empty() {
+        MoveWaiter { sources: &readable, ..waiter }.back_up(deadline)?;
+    }
+    waiter.judge(&cx.newest_state(), how)?;
     waiter.mirrors(deadline)?;
 
     // The daemon may still be deleting older versions. Wait for that before the program stops.
@@ -342,8 +357,7 @@ fn check_new_device(
     let name = state.label(to);
     let mut warnings = Vec::new();
     let theirs = cx.reports().and_then(|reports| Some(reports.get(&to)?.mirrors.clone()));
-    for &LiveFolder { id, path, ref records } in folders {
-        let source = known(state, id)?;
+    for &LiveFolder { source, id, path, ref records } in folders {
         let ready = theirs.as_ref().and_then(|all| all.get(&id).copied());
         if let Some(ready) = ready
             && let Some(why) = portability::obstacle(state, source, to, ready)
@@ -356,7 +370,11 @@ fn check_new_device(
             Some(ready) => (ready.as_stored, ready.starts),
             None => (true, true),
         };
-        warnings.extend(portability::losses(cx, source, to, own.as_stored && keeps_rights, Some(path)));
+        warnings.extend(if source.has_images() {
+            images::losses(cx, source, keeps_rights)
+        } else {
+            portability::losses(cx, source, to, own.as_stored && keeps_rights, Some(path))
+        });
         if own.start.is_some() && !starts {
             warnings.push(t!("{name} has no --start command for {}, so no program runs there", path.display()));
         }
@@ -375,20 +393,32 @@ fn hand_over(
     (waiter.watch.say)(t!("stopping the program and transferring its last changes"));
     for folder in folders {
         let settings = folder.records.settings()?;
-        if settings.stop.is_none() {
+        if settings.stop.is_none() && !standby::is_of_libvirt(folder.source) {
             warnings.push(t!("{} has no --stop command, so nothing was stopped", folder.path.display()));
         }
-        ProgramCommands { records: &folder.records, settings: &settings, folder: folder.path }.stop()?;
+        ProgramCommands { records: &folder.records, settings: &settings, folder: folder.path.to_owned() }.stop()?;
+        standby::shut_down(images::here(cx, &cx.state()), folder.source)?;
     }
-    let deadline = Some(Instant::now() + program::LIMIT);
+    let images = || folders.iter().filter(|folder| folder.source.has_images());
+    let require_unused = |folder: &LiveFolder<'_>| match standby::is_in_use(folder.source, &cx.stop())? {
+        true => Err(not_moved(t!("{} is still in use", show_path(&folder.source.path)))),
+        false => Ok(()),
+    };
+    images().try_for_each(require_unused)?;
+    // Disks are read in full now, because a shutdown loses QEMU's bitmap of the changes.
+    let deadline = images().next().is_none().then(|| Instant::now() + program::LIMIT);
     let mut trees = waiter.lock_trees()?;
     // This begins a new turn, in which the mirror compares all its files. So an edit there does not become live.
     for folder in folders {
         change(cx, folder.id, MirrorChange::Hold {})?;
     }
     let (state, checkpoint) = waiter.back_up(deadline)?;
-    for folder in folders {
+    for (folder, trees) in folders.iter().zip(&mut trees) {
         let Some(task) = state.checkpoints.get(&checkpoint).and_then(|c| c.content_of(folder.id)) else { continue };
+        if trees.has_images_in(folder.path) {
+            let version = newest(&state, folder.source)?;
+            cx.read_zone(|zone| Ok(trees.note_backed_up(zone, version, waiter.watch.progress)?))?;
+        }
         let path = folder.path.display();
         if task.stats.unsteady > 0 {
             return Err(not_moved(t!("something is still writing to {path}")));
@@ -400,9 +430,12 @@ fn hand_over(
         }
     }
     let state = waiter.mirrors(deadline)?;
+    images().try_for_each(require_unused)?;
     let mut turns = Vec::new();
     for (folder, trees) in folders.iter().zip(&mut trees) {
-        trees.follow(folder.path, state.newest_version(folder.id))?;
+        if !folder.source.has_images() {
+            trees.follow(folder.path, state.newest_version(folder.id))?;
+        }
         turns.push((folder.id, known(&state, folder.id)?.mirrors.turn));
     }
     cx.propose(Command::MoveSources { sources: turns, to: waiter.to, how })?;
@@ -424,6 +457,10 @@ fn check_switch<'s>(cx: &OpContext, state: &State, source: &'s Source, to: NodeI
         return Err(none());
     }
     let path = path_of(source.mirrors.folders.get(&cx.me()).ok_or_else(none)?);
+    if source.has_images() {
+        // The disks become a mirror only when they rejoin.
+        return Ok(path);
+    }
     refuse_overlap(cx, state, source, path)?;
     if path.is_symlink() || !path.is_dir() {
         return Err(refused(t!("{shown} cannot be a mirror")).why("it is a link, or is missing"));
@@ -481,6 +518,7 @@ pub fn takeover(
     }
     if !request.apply {
         for one in &mut planned {
+            warnings.extend(images::known_obstacle(&state, one.source, me));
             warnings.extend(add_last_moment(cx, &state, request, one, None, watch)?);
         }
         return Ok(OpOutcome::with_warnings(planned, warnings));
@@ -507,11 +545,14 @@ pub fn takeover(
     drop(locked);
     waiter.finish(&moved, &mut warnings)?;
     // Until the next backup, `latest` and the other mirrors would have the rejected files.
-    if request.checkpoint.is_some()
-        && let Err(failure) = waiter.back_up(Some(Instant::now() + program::LIMIT))
-    {
-        let why = failure.why.unwrap_or(failure.what);
-        warnings.push(t!("the live files are not backed up yet: {why}"));
+    if request.checkpoint.is_some() {
+        (watch.say)(t!("the source is live on this node, and is being backed up"));
+        // The backup stays requested, but nobody should wait long for targets that were lost with the live node.
+        let has_target = state.targets.keys().any(|target| cx.reaches(*target));
+        if let Err(failure) = waiter.back_up(Some(Instant::now() + if has_target { program::LIMIT } else { ASK })) {
+            let why = if has_target { failure.why.unwrap_or(failure.what) } else { t!("no target can be reached") };
+            warnings.push(t!("the live files are not backed up yet: {why}"));
+        }
     }
     Ok(OpOutcome::with_warnings(moved, warnings))
 }

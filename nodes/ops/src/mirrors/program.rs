@@ -1,6 +1,6 @@
 //! Runs the commands that start, stop and check the program of a source.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -27,14 +27,14 @@ pub(super) fn running() -> ProgramState {
 pub(super) struct ProgramCommands<'a> {
     pub records: &'a MirrorRecords,
     pub settings: &'a MirrorSettings,
-    pub folder: &'a Path,
+    pub folder: PathBuf,
 }
 
 impl ProgramCommands<'_> {
     fn run(&self, option: &str, text: Option<&str>, limit: Duration, stop: Option<&AtomicBool>) -> Result<(), Failure> {
         let Some(text) = text else { return Ok(()) };
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", text]).env("ZONEWARD_SOURCE", self.folder);
+        shell.args(["-c", text]).env("ZONEWARD_SOURCE", &self.folder);
         run(ChildRole::Personal, &mut shell, limit, stop).map(drop).map_err(|e| {
             Failure::new(table::PROGRAM_FAILED, t!("the {option} command of {} failed", self.folder.display()))
                 .why(chain(&e))

@@ -1,5 +1,5 @@
 //! The daemon's service for mirrors. It keeps them up to date, runs a source's program only while its folder is live,
-//! and takes over from an unresponsive node if `--auto` is set (decision 0150).
+//! and takes over from an unresponsive node if `--auto` is set.
 //!
 //! The program must never run on two nodes. So the live node holds a lease, the [`ProgramPermit`], and stops the
 //! program when that expires. A mirror waits twice as long before it takes over.
@@ -12,7 +12,7 @@ mod failover;
 mod files;
 mod supervision;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -136,7 +136,8 @@ struct FolderKeeper {
     home: PathBuf,
     day_ms: u64,
     id: SourceId,
-    folder: PathBuf,
+    /// The path of the folder when the threads began. Use [`Self::folder`].
+    first_folder: PathBuf,
     records: MirrorRecords,
     /// Its flag ends the threads.
     progress: RestoreProgress,
@@ -144,6 +145,10 @@ struct FolderKeeper {
     /// The outcome of the last start or check, until the zone knows it: `Some(None)` is a success, `Some(Some(why))` a
     /// failure.
     untold: Mutex<Option<Option<Text>>>,
+}
+
+fn folder_of(source: &Source, node: NodeId) -> Option<PathBuf> {
+    Some(path_of(source.mirrors.folders.get(&node)?).to_owned())
 }
 
 impl FolderKeeper {
@@ -154,7 +159,7 @@ impl FolderKeeper {
         stop: &StopSignal,
     ) -> Self {
         Self {
-            folder: source.mirrors.folders.get(&node.id()).map(path_of).map(Path::to_owned).unwrap_or_default(),
+            first_folder: folder_of(source, node.id()).unwrap_or_default(),
             records: MirrorRecords::of(home, source.id),
             node: node.clone(),
             home: home.clone(),
@@ -170,6 +175,12 @@ impl FolderKeeper {
         self.node.id()
     }
 
+    /// Disks get another folder when they rejoin.
+    fn folder(&self) -> PathBuf {
+        let now = self.node.cluster.view().sources.get(&self.id).and_then(|source| folder_of(source, self.me()));
+        now.unwrap_or_else(|| self.first_folder.clone())
+    }
+
     fn context(&self) -> OpContext<'_> {
         OpContext::of_node(&self.node, &self.home, Caller::Token(None), || Arc::new(self.node.reports()))
     }
@@ -179,7 +190,7 @@ impl FolderKeeper {
     }
 
     fn commands<'a>(&'a self, settings: &'a MirrorSettings) -> ProgramCommands<'a> {
-        ProgramCommands { records: &self.records, settings, folder: &self.folder }
+        ProgramCommands { records: &self.records, settings, folder: self.folder() }
     }
 
     /// Calls `round` with the newest state until the threads end.

@@ -19,10 +19,11 @@ use zoneward_restore::mirror::{MirrorTrees, work_path};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::scan::state_dirs;
 use zoneward_sources::kinds::folder::mounts::has_mount_point;
+use zoneward_sources::standby;
 use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords, MirrorSettings, ProgramState};
 use zoneward_zone::home::real;
 
-use super::{MirrorObserver, change, known, own_mirror, path_of, portability, program, refused, word};
+use super::{MirrorObserver, change, images, known, own_mirror, path_of, portability, program, refused, word};
 use crate::errors::{Failure, table};
 use crate::paths::source_paths::targets_met;
 use crate::text::units::show_path;
@@ -97,8 +98,10 @@ pub(super) fn shorter_auto_s(one: Option<u32>, other: Option<u32>) -> Option<u32
 
 fn live_device(source: &Source) -> Result<NodeId, Failure> {
     source.live_device().ok_or_else(|| {
-        refused(t!("{} cannot have a mirror", show_path(&source.path)))
-            .why("only a folder that belongs to a single node and is not write-only can be mirrored")
+        refused(t!("{} cannot have a mirror", show_path(&source.path))).why(
+            "only a folder, a disk or a virtual machine that belongs to a single node and is not write-only can be \
+                 mirrored",
+        )
     })
 }
 
@@ -142,6 +145,30 @@ pub fn refuse_target(cx: &OpContext, target: &Path) -> Result<(), Failure> {
     Err(refused(t!("{} cannot be a target", target.display())).why(t!("it overlaps the mirror {}", mirror.display())))
 }
 
+/// Refuses a folder that holds files, unless it is adopted, or that overlaps anything.
+pub(super) fn check_new_folder(
+    cx: &OpContext,
+    state: &State,
+    source: &Source,
+    path: &Path,
+    adopt: bool,
+    if_not_empty: &'static str,
+) -> Result<(), Failure> {
+    if path.components().any(|part| part == std::path::Component::ParentDir) {
+        return Err(Failure::new(table::BAD_PATH, t!("{} is not a path", path.display())));
+    }
+    refuse_overlap(cx, state, source, path)?;
+    let is_empty_or_missing = match std::fs::read_dir(path) {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(_) => path.symlink_metadata().is_err(),
+    };
+    let is_adopted = adopt && path.is_dir();
+    if is_empty_or_missing || is_adopted {
+        return Ok(());
+    }
+    Err(refused(t!("{} is not an empty folder", path.display())).help(if_not_empty))
+}
+
 /// Makes a folder of this node follow a source. Returns its path. A daemon fills it.
 pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Result<OpOutcome<PathBuf>, Failure> {
     let state = cx.confirmed_state()?;
@@ -161,19 +188,9 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
         return Err(refused(t!("this node already has a mirror of that source: {}", show_path(&own.path)))
             .help("zoneward mirror set changes its settings; zoneward mirror remove removes it"));
     }
-    if path.components().any(|part| part == std::path::Component::ParentDir) {
-        return Err(Failure::new(table::BAD_PATH, t!("{} is not a path", request.to.display())));
-    }
-    refuse_overlap(cx, &state, source, &path)?;
-    let is_empty_or_missing = match std::fs::read_dir(&path) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(_) => path.symlink_metadata().is_err(),
-    };
-    let is_adopted = request.adopt && path.is_dir();
-    if !is_empty_or_missing && !is_adopted {
-        return Err(refused(t!("{} is not an empty folder", path.display()))
-            .help("--adopt reuses the files in the folder, and moves aside those that are not in the backup"));
-    }
+    images::check_settings(&state, source, request.settings.auto_s)?;
+    let how_to_adopt = "--adopt reuses the files in the folder, and moves aside those that are not in the backup";
+    check_new_folder(cx, &state, source, &path, request.adopt, how_to_adopt)?;
     let records = MirrorRecords::of(cx.home(), source.id);
     let id = source.id;
     let old = if own.is_some() { records.settings()? } else { MirrorSettings::default() };
@@ -185,21 +202,26 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
         return Ok(OpOutcome::new(path));
     }
 
+    let mut warnings = if source.has_images() { images::review(cx, source, &path, &settings)? } else { Vec::new() };
     let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
     MirrorTrees::prepare(&path)
         .map_err(|e| Failure::from(e).help("no mirror was added; fix the cause, or choose another folder"))?;
-    trees.follow(&path, None)?;
+    if source.has_images() {
+        trees.follow_images(&path, Default::default())?;
+    } else {
+        trees.follow(&path, None)?;
+        // The folder is backed up once it is live.
+        if let Some(consent) = cx.consent(&state) {
+            consent.allow(&path)?;
+        }
+    }
     records.set_settings(&settings)?;
     records.set_program(&ProgramState::Stopped)?;
-    // The folder is backed up once it is live.
-    if let Some(consent) = cx.consent(&state) {
-        consent.allow(&path)?;
-    }
     cx.propose(put)?;
     if own.is_some() {
         change(cx, id, MirrorChange::Report { report: trees.report() })?;
     }
-    let warnings = weaknesses(cx, &state, source, &path)?;
+    warnings.extend(weaknesses(cx, &state, source, &path)?);
     Ok(OpOutcome::with_warnings(path, warnings))
 }
 
@@ -216,7 +238,7 @@ pub fn inherit(
     let records = MirrorRecords::of(cx.home(), id);
     let (path, warnings) = match source.mirrors.folders.get(&me) {
         Some(own) => (own.path.clone(), Vec::new()),
-        None if source.is_live_on(me) => (source.path.clone(), Vec::new()),
+        None if source.is_live_on(me) => (source.first_folder().to_vec(), Vec::new()),
         None => {
             let request =
                 AddMirror { source: id, to: path.to_owned(), adopt: true, settings: SettingsChange::default() };
@@ -256,7 +278,9 @@ fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Re
     }
     let ready = Readiness::of(cx.home(), source, path)?;
     all.extend(portability::obstacle(state, source, cx.me(), ready));
-    all.extend(portability::losses(cx, source, cx.me(), ready.as_stored, None));
+    if !source.has_images() {
+        all.extend(portability::losses(cx, source, cx.me(), ready.as_stored, None));
+    }
     if source.grounds.get(&live).is_some_and(has_mount_point) {
         all.push(t!("on {name}, a file system is mounted at or inside the source. A planned switch is therefore not \
              possible, and after a takeover {name} needs a new mirror in a folder on that disk"));
@@ -276,15 +300,16 @@ pub fn set(
     let source = known(&state, id)?;
     let own = source.mirrors.folders.get(&me);
     let is_live = live_device(source)? == me;
-    let path = match own {
+    images::check_settings(&state, source, settings.auto_s)?;
+    let path: &[u8] = match own {
         Some(own) => &own.path,
-        None if is_live => &source.path,
+        None if is_live => source.first_folder(),
         None => &own_mirror(&state, source, me)?.path,
     };
     let records = MirrorRecords::of(cx.home(), id);
     let old = if own.is_some() { records.settings()? } else { MirrorSettings::default() };
     let new = settings.applied(cx, &old)?;
-    let put = Command::Mirror { source: id, change: MirrorChange::Put { path: path.clone(), auto_s: new.auto_s } };
+    let put = Command::Mirror { source: id, change: MirrorChange::Put { path: path.to_vec(), auto_s: new.auto_s } };
     if cx.is_rehearsal() {
         cx.propose(put)?;
         return Ok(OpOutcome::new(()));
@@ -331,7 +356,11 @@ pub fn remove(
             .help(t!("specify the mirror's node: zoneward mirror remove {} --node NAME", word(&folder.path))));
     }
     let records = MirrorRecords::of(cx.home(), id);
-    let starts = node == cx.me() && source.is_live_on(node) && records.settings()?.start.is_some();
+    let is_own_and_live = node == cx.me() && source.is_live_on(node);
+    let starts = is_own_and_live && (standby::is_of_libvirt(source) || records.settings()?.start.is_some());
+    if node == cx.me() && folder.is_apart && !cx.is_rehearsal() {
+        standby::retire(cx.home(), source)?;
+    }
     change(cx, id, MirrorChange::Remove { node })?;
     if node == cx.me() && !cx.is_rehearsal() {
         watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?.forget()?;

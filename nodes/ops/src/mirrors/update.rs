@@ -1,25 +1,16 @@
 //! A mirror is useful only while it equals a backup. This file updates this node's mirror to the newest one, and
 //! reports to the zone which version it holds. A move relies on that report.
-//!
-//! It also lets a folder *rejoin* that was live until another node took over. Such a folder may have writes that are in
-//! no backup. Those are moved aside, never deleted, and its program is stopped first.
-
-use std::path::Path;
 
 use zoneward_backup::repack::readers::ReaderLock;
 use zoneward_model::records::{Source, State};
-use zoneward_model::sources::mirrors::{MirrorChange, MirrorFolder, MirrorReport, MirrorVersion};
-use zoneward_restore::mirror::{
-    self, Divergence, MirrorTrees, MirrorUpdate, UpdateRequest, UpdateTrail, VersionRetention,
-};
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_model::sources::mirrors::{MirrorChange, MirrorReport, MirrorVersion};
+use zoneward_restore::mirror::{MirrorTrees, MirrorUpdate, UpdateRequest, UpdateTrail, VersionRetention};
+use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
-use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords, ProgramState};
+use zoneward_zone::home::mirrors::MirrorRecords;
 
-use super::program::ProgramCommands;
 use super::ransomware_check::last_good;
-use super::setup::refuse_overlap;
-use super::{MirrorObserver, change, in_brief, known, own_mirror, path_of, refused, require_folder, word};
+use super::{MirrorObserver, change, images, in_brief, known, own_mirror};
 use crate::errors::{Failure, exit, table};
 use crate::health::alarms;
 use crate::text::units::show_path;
@@ -62,6 +53,7 @@ pub fn update(
     let OpOutcome { value, mut warnings } =
         outcome(bring(cx, &mut trees, id, None, &mut UpdateTrail::default(), watch)?);
     warnings.extend(alarms::warnings(&cx.state(), cx.me(), value.0.checkpoint, &[source]));
+    warnings.extend(images::known_obstacle(&cx.newest_state(), id, cx.me()));
     match keep_good(cx, &mut trees, id, watch) {
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
         Err(e) => {
@@ -155,77 +147,13 @@ pub(super) fn bring(
         // Without its disk, nothing is known of the files that were put aside.
         Err(e) => {
             let put_aside = before.put_aside.clone();
-            MirrorReport { failure: Some(in_brief(e)), put_aside, ..trees.report() }
+            MirrorReport { failure: Some(in_brief(e)), put_aside, obstacle: before.obstacle.clone(), ..trees.report() }
         }
-        Ok(_) => MirrorReport { checked: Some(source.mirrors.turn), ..trees.report() },
+        Ok(_) => {
+            let obstacle = images::obstacle(cx, source, trees)?;
+            MirrorReport { checked: Some(source.mirrors.turn), obstacle, ..trees.report() }
+        }
     };
     let reported = if report == *before { Ok(()) } else { change(cx, id, MirrorChange::Report { report }).map(drop) };
     Ok((version, done?, reported))
-}
-
-/// This node's folder, if it was live when another node took over.
-fn apart(source: &Source, me: NodeId) -> Result<&MirrorFolder, Failure> {
-    match source.mirrors.folders.get(&me) {
-        Some(folder) if folder.is_apart => Ok(folder),
-        _ => Err(refused(t!("no other node has taken over {} from this one", show_path(&source.path)))
-            .help("zoneward mirror ls shows each folder")),
-    }
-}
-
-/// The backup that the takeover from a node continued with. Later backups of that node are not part of the live folder.
-fn parted_at(state: &State, source: &Source, me: NodeId) -> Option<MirrorVersion> {
-    let seq = source.mirrors.moves.iter().rfind(|moved| moved.from == me)?.seq;
-    state.version_at(source.id, seq)
-}
-
-/// Fails if a diverged folder cannot become a mirror.
-fn check_rejoin(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<(), Failure> {
-    refuse_overlap(cx, state, source, path)?;
-    MirrorTrees::check_place(path).map_err(|e| {
-        let name = word(&state.full_name(source));
-        let inside = word(path.join("mirror").as_os_str().as_encoded_bytes());
-        Failure::from(e).help(t!(
-            "its files are kept. To create a new mirror next to them: zoneward mirror remove {name} && zoneward \
-             mirror add {name} --to {inside}"
-        ))
-    })
-}
-
-/// The files that [`rejoin`] would put aside or replace.
-pub fn divergence(cx: &OpContext, id: SourceId, watch: &MirrorObserver) -> Result<OpOutcome<Divergence>, Failure> {
-    let _reader = ReaderLock::in_home(cx.home());
-    let state = cx.confirmed_state()?;
-    let source = known(&state, id)?;
-    let folder = apart(source, cx.me())?;
-    let newest = newest(&state, source)?;
-    check_rejoin(cx, &state, source, path_of(folder))?;
-    let versions = (parted_at(&state, source, cx.me()).unwrap_or(newest), newest);
-    let found = cx.read_zone(|zone| Ok(mirror::divergence(zone, id, path_of(folder), versions, watch.progress)?))?;
-    Ok(OpOutcome::with_warnings(found, alarms::warnings(&state, cx.me(), newest.checkpoint, &[source])))
-}
-
-/// Makes a diverged folder a mirror. Its own changes are moved aside.
-pub fn rejoin(
-    cx: &OpContext,
-    id: SourceId,
-    watch: &MirrorObserver,
-) -> Result<OpOutcome<(MirrorVersion, MirrorUpdate)>, Failure> {
-    let state = cx.confirmed_state()?;
-    let source = known(&state, id)?;
-    let folder = apart(source, cx.me())?;
-    let records = MirrorRecords::of(cx.home(), id);
-    let path = path_of(folder);
-    check_rejoin(cx, &state, source, path)?;
-    require_folder(path)
-        .map_err(|e| e.help("if its disk was replaced, create the folder and run this command again"))?;
-    let _program = watch.lock(|| records.try_lock(MirrorLock::Program))?;
-    if records.program()? != Some(ProgramState::Stopped) {
-        ProgramCommands { records: &records, settings: &records.settings()?, folder: path }.stop()?;
-    }
-    let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
-    trees.follow(path, parted_at(&state, source, cx.me()))?;
-    change(cx, id, MirrorChange::Rejoin {})?;
-    let mut done = outcome(bring(cx, &mut trees, id, None, &mut UpdateTrail::default(), watch)?);
-    done.warnings.extend(alarms::warnings(&cx.state(), cx.me(), done.value.0.checkpoint, &[source]));
-    Ok(done)
 }

@@ -57,6 +57,10 @@ pub struct MirrorView {
     /// Why it gets no update. For the live folder: why its program does not work.
     #[schema(value_type = Option<String>)]
     pub why: Option<Text>,
+    /// Why the virtual machine in this mirror could not start on its node.
+    #[schema(value_type = Option<String>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Text>,
     /// The number of the checkpoint that it holds. For a folder that is live or apart: of its last backup.
     pub seq: Option<u64>,
     /// The point in time of this checkpoint.
@@ -155,6 +159,7 @@ impl MirrorView {
             kept: report.kept.iter().map(|(version, path)| KeptView { seq: version.seq, path: path.clone() }).collect(),
             put_aside: report.put_aside.clone(),
             auto_seconds: folder.auto_s,
+            obstacle: report.obstacle.clone(),
             device,
             why,
             as_of_ms,

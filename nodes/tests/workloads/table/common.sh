@@ -22,6 +22,7 @@
 # half       is how it looks after a restore that was cut
 # drill      proves its backup
 # omit       has the next backup leave something out, and name that with the words $OMITTED
+# look_at_mirror  is `look` for its mirror in the folder `mirror`
 # redirect   puts a link that any user may change in its way, to the folder `private`. A backup says $NOT_FOLLOWED
 #
 # These steps check nothing, and only some columns need them:

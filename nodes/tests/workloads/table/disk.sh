@@ -32,3 +32,4 @@ by_hand() { empty; DISK=$PWD/live/disk guide; look; }
 redirect() { chmod 777 live; ln -sf ../private/secret live/disk; }
 is_well() { is_closed "$PWD/live/disk" && e2fsck -fn live/disk; }
 inventory() { files_in live; losetup -j live/disk; }
+look_at_mirror() { look mirror/disk.raw; }

@@ -105,7 +105,7 @@ impl<'a> Fixture<'a> {
 
     /// Puts the zone and the live thing back to the first backup.
     pub fn reset(&self) {
-        self.types("rm -rf zone target second away other notes out rescued go fail waiting; cp -a pristine/* .; fill");
+        self.types("rm -rf zone target second away other notes mirror mirror.zoneward out rescued go fail waiting; cp -a pristine/* .; fill");
     }
 
     /// Checks that the last line of some output is the content of the first backup.

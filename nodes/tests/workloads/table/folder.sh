@@ -24,3 +24,4 @@ omit() { zoneward source set "$SOURCE" --exclude 7; }
 redirect() { chmod 777 live; rm -r "$SOURCE"; ln -s ../private "$SOURCE"; }
 is_well() { is_closed "$SOURCE"; }
 inventory() { files_in live; }
+look_at_mirror() { look_at mirror; }

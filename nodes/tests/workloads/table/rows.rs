@@ -8,7 +8,7 @@ use crate::support::{daemon, flip, flip_at, until};
 
 pub type Row = fn(&Fixture<'_>);
 
-pub const ROWS: [(&str, Row); 14] = [
+pub const ROWS: [(&str, Row); 15] = [
     ("comes back from the kit and one target", comes_back_after_a_fire),
     ("is refused if emptied or exchanged", is_refused_if_emptied_or_exchanged),
     ("is not backed up until it is back", waits_until_it_is_back),
@@ -23,6 +23,7 @@ pub const ROWS: [(&str, Row); 14] = [
     ("leaves nothing behind", leaves_nothing_behind),
     ("keeps names as text", keeps_names_as_text),
     ("comes back without Zoneward", is_rescued),
+    ("goes on from its mirror, without a target", goes_on_from_its_mirror),
 ];
 
 const REFUSED: &str = "says 4 ZW-1401 backup";
@@ -237,4 +238,23 @@ fn is_rescued(it: &Fixture<'_>) {
     assert!(it.sh.rescue("target", "rescued"));
     it.shows_first("by_hand");
     it.types(NOTHING_RAN);
+}
+
+fn goes_on_from_its_mirror(it: &Fixture<'_>) {
+    let pair = it.pair();
+    let add = r#"on_other zoneward mirror add "$SOURCE" --to "$PWD/mirror""#;
+    if !it.has("look_at_mirror") {
+        it.types(&format!(r#"not {add} 2>said; grep -F 'cannot have a mirror' said"#));
+        return;
+    }
+    it.types(&format!("{add}; on_other zoneward mirror update; change; zoneward backup"));
+    let changed = it.types("look");
+    assert_ne!(changed, it.first_look);
+    let follows = format!(r#"till eval '[ "$(look_at_mirror)" = "{changed}" ]'"#);
+    it.types(&format!("{follows}; on_other zoneward mirror update"));
+    // Only the first node votes, so the other one takes the zone over too.
+    drop(pair);
+    it.types("mv target away; on_other zoneward zone recover-quorum --confirm home");
+    let _other = it.other_daemon();
+    it.shows(&changed, r#"on_other zoneward mirror takeover "$SOURCE" --apply; look_at_mirror"#);
 }

@@ -42,3 +42,4 @@ omit() { zoneward source set $SOURCE --exclude vdb; }
 # The files that QEMU has open, their bitmaps, and its exports.
 inventory() { qmp own query-named-block-nodes | grep -oP '"(file|name)": "\K[^"]+' | sort; qmp own query-block-exports; }
 is_well() { [[ $(qmp own query-status) = *'"running": true'* && $(qmp own query-jobs) = '[]' ]]; }
+look_at_mirror() { cat mirror/vda.raw mirror/vdb.raw | cksum; }

@@ -553,7 +553,9 @@ fn certificate_advice(why: &rustls::CertificateError) -> &'static str {
             "check this node's clock, or renew the server's certificate"
         }
         E::NotValidForName | E::NotValidForNameContext { .. } => "the host name in the URL must match the certificate",
-        _ => "to use your own certificate, put its issuer's PEM text in the credentials as ca: see docs/targets/targets.md",
+        _ => {
+            "to use your own certificate, put its issuer's PEM text in the credentials as ca: see docs/targets/targets.md"
+        }
     }
 }
 

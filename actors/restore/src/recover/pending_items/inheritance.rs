@@ -207,6 +207,9 @@ impl<'a> Inheritance<'a> {
         let successor_has_mirror = source.mirror_on(self.heir).is_some();
         if successor_has_mirror || self.has_signed(&allowed::mirror_permit(id, &folder.path)) {
             Some(PendingItemKind::Mirror)
+        } else if source.has_images() {
+            // The lost node had the original disks, and no folder.
+            None
         } else {
             Some(PendingItemKind::UnsignedMirror)
         }

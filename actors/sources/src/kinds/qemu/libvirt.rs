@@ -1,6 +1,7 @@
 //! A machine of this node's libvirt, through `virsh`.
 
-use std::path::PathBuf;
+use std::io::Cursor;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,24 @@ use crate::kinds::shared::tool::{Tool, WaitLimits, program};
 
 /// The daemons of this node. Other URIs lead to other hosts, or name a command.
 pub const URIS: [&str; 2] = ["qemu:///system", "qemu:///session"];
+/// This link exists if the service `libvirt-guests` is enabled.
+const GUESTS_SERVICE: &str = "/etc/systemd/system/multi-user.target.wants/libvirt-guests.service";
+/// That service's script and its settings, in the order in which they set `ON_BOOT`.
+const GUESTS_SETTINGS: [&str; 4] = [
+    "/usr/libexec/libvirt-guests.sh",
+    "/usr/lib/libvirt/libvirt-guests.sh",
+    "/etc/sysconfig/libvirt-guests",
+    "/etc/default/libvirt-guests",
+];
+
+/// Whether the host's boot starts the machines that were running when it shut down.
+fn host_resumes_guests() -> bool {
+    let settings: Vec<String> = GUESTS_SETTINGS.iter().flat_map(std::fs::read_to_string).collect();
+    let last =
+        settings.iter().flat_map(|text| text.lines()).rev().find_map(|line| line.trim().strip_prefix("ON_BOOT="));
+    Path::new(GUESTS_SERVICE).exists()
+        && last.is_some_and(|value| value.trim_start_matches(['"', '\'']).starts_with("start"))
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LibvirtDomain {
@@ -64,6 +83,17 @@ impl LibvirtDomain {
         Ok(self.listed_uuid(&["--all"], timeouts)?.is_some())
     }
 
+    /// Whether `virsh list` has it with this filter, such as `--autostart`.
+    pub fn is_listed(&self, filter: &str, timeouts: &WaitLimits) -> Result<bool> {
+        Ok(self.listed_uuid(&["--all", filter], timeouts)?.is_some())
+    }
+
+    /// Runs `define` or `create`. A definition may hold passwords, so it is in no argument and no file.
+    pub fn send(&self, verb: &str, definition: &Element, timeouts: &WaitLimits) -> Result<()> {
+        let virsh = Tool::start("virsh", &mut self.command(&[verb, "/dev/stdin"])?, timeouts)?;
+        virsh.feed(Cursor::new(definition.to_string())).map(drop)
+    }
+
     /// Whether its QEMU runs. The guest may be paused.
     pub fn runs(&self, timeouts: &WaitLimits) -> Result<bool> {
         Ok(self.running_uuid(timeouts)?.is_some())
@@ -99,6 +129,8 @@ impl LibvirtDomain {
             disks: disks.map(|disk| self.drive(disk, timeouts)).collect::<Result<_>>()?,
             definition: Some(self.ask("dumpxml", &["--inactive", "--security-info"], timeouts)? + "\n"),
             has_agent: now.all("devices/channel/target").iter().any(is_agent),
+            autostart: self.is_listed("--autostart", timeouts)?,
+            resumes_at_boot: !self.is_session && host_resumes_guests(),
             ..Machine::default()
         };
         // libvirt boots from the first bus that it meets, and there from the first name.

@@ -8,7 +8,7 @@ use crate::kinds::shared::image::about_machine::{FIRMWARE, Machine};
 pub const FILE: &str = "domain.xml";
 
 /// The settings and devices that reach nothing on the host. A copy must not share the rest with its original.
-const SETTINGS: &str = r"name title description metadata memory currentMemory maxMemory vcpu iothreads os features cpu clock
+const SETTINGS: &str = r"name uuid title description metadata memory currentMemory maxMemory vcpu iothreads os features cpu clock
     on_poweroff on_reboot on_crash pm devices";
 const DEVICES: &str = r"controller input video sound memballoon watchdog panic hub iommu";
 /// The types of serial ports and channels that do the same.
@@ -38,10 +38,23 @@ fn screen(kind: &str) -> Element {
     Element::new("graphics", &[("type", kind)]).with([Element::new("listen", &[("type", "socket")])])
 }
 
-/// Removes the machine's identity, and all host resources that it used. Returns the names of the removed parts.
+/// Gives the machine another UUID. libvirt chooses new MAC addresses.
+pub fn renew_identity(domain: &mut Element, uuid: &str) {
+    *domain.child("uuid") = Element::new("uuid", &[]).with_text(uuid);
+    for interface in domain.child("devices").children.iter_mut().filter(|e| e.name == "interface") {
+        interface.remove(&["mac"]);
+        // Open vSwitch knows a port by this id.
+        let ports = interface.children.iter_mut().filter(|e| e.name == "virtualport");
+        for parameters in ports.flat_map(|port| &mut port.children) {
+            parameters.unset("interfaceid");
+        }
+    }
+}
+
+/// Removes all host resources that the machine used. Returns the names of the removed parts.
 pub fn detach(domain: &mut Element, machine: &Machine) -> Vec<String> {
     // libvirt regenerates these.
-    domain.remove(&["uuid", "genid", "seclabel", "resource"]);
+    domain.remove(&["genid", "seclabel", "resource"]);
     let mut gone: Vec<Element> = domain.children.extract_if(.., |e| !is_among(SETTINGS, &e.name)).collect();
     domain.child("os").remove(&["smbios"]);
     let is_stored = |e: &Element| {
@@ -68,12 +81,7 @@ fn detach_device(device: &mut Element, machine: &Machine) -> bool {
         }
         "disk" if device.is("@device", "cdrom") => device.remove(&["source", "backingStore"]),
         "interface" if is_among(r"network bridge direct user", &kind) => {
-            // Open vSwitch knows a port by this id.
-            let ports = device.children.iter_mut().filter(|e| e.name == "virtualport");
-            for parameters in ports.flat_map(|port| &mut port.children) {
-                parameters.unset("interfaceid");
-            }
-            device.remove(&["mac", "target", "script", "downscript"])
+            device.remove(&["target", "script", "downscript"]);
         }
         "graphics" if is_among(r"vnc spice", &kind) => *device = screen(&kind),
         "channel" if kind == "unix" => device.remove(&["source", "log"]),
@@ -96,7 +104,7 @@ pub fn emulate(domain: &mut Element) {
 }
 
 /// Gives each stored disk its new file. A disk that was plugged into the running machine is added.
-pub fn set_disks(domain: &mut Element, machine: &Machine, files: &[&PathBuf]) {
+pub fn set_disks(domain: &mut Element, machine: &Machine, files: &[PathBuf], format: &str) {
     let devices = &mut domain.child("devices").children;
     let is_plain = devices.iter().all(|device| device.name != "disk");
     for (i, (disk, file)) in machine.disks.iter().zip(files).enumerate() {
@@ -123,7 +131,10 @@ pub fn set_disks(domain: &mut Element, machine: &Machine, files: &[&PathBuf]) {
         device.set("type", "file");
         device.remove(&["source", "backingStore", "mirror", "auth", "encryption", "shareable", "transient"]);
         device.child("source").set("file", &file.to_string_lossy());
-        device.child("driver").set("type", "qcow2");
+        device.child("driver").set("type", format);
+        if format != "qcow2" {
+            device.child("driver").remove(&["metadata_cache"]);
+        }
         devices.push(device);
         if bus == "scsi" && !devices.iter().any(|e| e.name == "controller" && e.is("@type", "scsi")) {
             devices.push(Element::new("controller", &[("type", "scsi"), ("model", "virtio-scsi")]));

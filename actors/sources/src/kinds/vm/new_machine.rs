@@ -5,7 +5,6 @@
 //! removes nothing: the guest pauses, and the same command resumes.
 
 use std::fs::File;
-use std::io::Cursor;
 use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::kinds::qemu::xml::Element;
 use crate::kinds::shared::image::about_machine::{FIRMWARE, Machine, TPM};
 use crate::kinds::shared::image::overlay::{GUEST_WAIT, ImageOverlay};
 use crate::kinds::shared::image::stored::StoredImages;
-use crate::kinds::shared::tool::{Tool, WaitLimits, unexpected};
+use crate::kinds::shared::tool::{WaitLimits, unexpected};
 
 /// The poll interval while disks are filled.
 const LOOK: Duration = Duration::from_millis(500);
@@ -146,7 +145,8 @@ impl RestoredMachine {
             overlay.mark_holes(&self.timeouts)?;
             self.overlays.push(overlay);
         }
-        definition::set_disks(&mut domain, machine, &Vec::from_iter(self.overlays.iter().map(|overlay| &overlay.path)));
+        let overlays = Vec::from_iter(self.overlays.iter().map(|overlay| overlay.path.clone()));
+        definition::set_disks(&mut domain, machine, &overlays, "qcow2");
         let beside = made.first().cloned().unwrap_or_default();
         let mut put_new = |name: &str, path: PathBuf| -> Result<PathBuf> {
             if path.exists() {
@@ -193,8 +193,7 @@ impl RestoredMachine {
                 self.warnings
                     .push(t!("these components depend on the host and are kept only with --as-stored: {gone}"));
             }
-            let uuid = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
-            domain.children.push(Element::new("uuid", &[]).with_text(&uuid));
+            definition::renew_identity(&mut domain, &std::fs::read_to_string("/proc/sys/kernel/random/uuid")?);
         }
         if domain.is("@type", "kvm") && !has_kvm() {
             self.warnings.push(EMULATED.into());
@@ -204,11 +203,8 @@ impl RestoredMachine {
         Ok(domain)
     }
 
-    /// A definition may hold passwords, so it is in no argument and no file.
     fn send(&self, verb: &str, domain: &Element) -> Result<()> {
-        let virsh =
-            Tool::start("virsh", &mut self.domain.command(&[verb, "/dev/stdin"])?, &WaitLimits::unstoppable(TIDY_S))?;
-        virsh.feed(Cursor::new(domain.to_string())).map(drop)
+        self.domain.send(verb, domain, &WaitLimits::unstoppable(TIDY_S))
     }
 
     fn ask(&self, verb: &str, args: &[&str]) -> Result<String> {

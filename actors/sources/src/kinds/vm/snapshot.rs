@@ -2,7 +2,8 @@
 //!
 //! Before the guest overwrites a block, QEMU copies the block to a scratch file. That file, over the live disk, is the
 //! snapshot. The same transaction starts a bitmap of the later changes. Bitmaps live in QEMU's memory, so none survives
-//! a restart, and the name of each is stored with the extents that it belongs to.
+//! a restart, and the name of each is stored with the extents that it belongs to. A return to a snapshot
+//! cannot make one wrong, because QEMU refuses `loadvm` while a bitmap exists.
 
 use std::collections::BTreeMap;
 use std::fs::File;

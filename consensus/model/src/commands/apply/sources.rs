@@ -132,6 +132,10 @@ pub fn set_reading(change: &mut StateChange<'_>, id: SourceId, reading: &ReadOpt
     users::check_unlocked(change, id)?;
     let source = change.state.sources.get_mut(&id).ok_or(Refusal::Unknown("the source"))?;
     reading_ok(source, reading)?;
+    if source.has_images() && source.reading.from != reading.from {
+        // The disks that a move has left behind would become the newest backup.
+        mirrors::refuse_mirrored(source)?;
+    }
     source.reading.clone_from(reading);
     change.rows.insert(StateRow::Source(id));
     Ok(())

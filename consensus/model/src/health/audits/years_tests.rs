@@ -126,7 +126,8 @@ impl FileHistory {
 
 #[test]
 fn the_periods_in_the_manual_are_the_real_ones() {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/everyday/backup.md")).unwrap();
+    let manual =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/everyday/backup.md")).unwrap();
     for (row, url) in [("in your house", DISK), ("a distant server", FRIEND), ("a distant S3 bucket", BUCKET)] {
         let mut life = FileHistory::new(url, &[100 * MIB]);
         life.pass(370 * 4, 6 * HOUR_MS);

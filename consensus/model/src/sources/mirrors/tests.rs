@@ -15,10 +15,16 @@ struct Two {
 
 impl Two {
     fn new() -> Self {
+        Self::of(b"/srv/cloud", None)
+    }
+
+    fn of(path: &[u8], from: Option<&str>) -> Self {
         let mut state = s::state_after(&[s::create_zone(), s::add_node(1), s::add_node(2), s::add_target(1, None)]);
         let [nas, attic] = ["n1", "n2"].map(|name| state.device_called(name).unwrap());
-        let source = Source::new(s::source(1), b"/srv/cloud".to_vec(), vec![nas]);
-        s::all_done(&mut state, &[Command::PutSource { source }]);
+        let mut source = Source::new(s::source(1), path.to_vec(), vec![nas]);
+        source.reading.from = from.map(Into::into);
+        let upgrade = state.upgrade(crate::commands::LEVEL);
+        s::all_done(&mut state, &[upgrade, Command::PutSource { source }]);
         let mut two = Self { state, nas, attic };
         two.back_up(1);
         assert_eq!(
@@ -162,4 +168,28 @@ fn a_mirror_takes_over_from_a_device_that_was_removed() {
     assert_eq!(two.say(two.attic, Command::RemoveNode { node: two.nas }), CommandOutcome::Done);
     assert_eq!(two.move_in(0, two.attic, MoveReason::Takeover), CommandOutcome::Done);
     assert_eq!(Vec::from_iter(two.source().mirrors.folders.keys()), [&two.attic]);
+}
+
+#[test]
+fn a_disk_keeps_its_name_when_it_moves_and_cannot_be_pointed_back_at_its_original() {
+    let mut two = Two::of(b"disk://data", Some("/dev/sdb"));
+    let Two { nas, attic, .. } = two;
+    let put = |path: &[u8], auto_s| MirrorChange::Put { path: path.to_vec(), auto_s };
+    assert_eq!(
+        two.change(attic, put(b"/srv/copy", Some(60))),
+        CommandOutcome::Refused(Refusal::Range("the time for --auto"))
+    );
+    assert_eq!(two.change(nas, put(b"/dev/sdb", None)), CommandOutcome::Done);
+    assert_eq!(two.change(nas, put(b"/srv/new", None)), CommandOutcome::Refused(Refusal::Exists("the mirror")));
+    let reading = two.source().reading.clone();
+    two.update(attic);
+    assert_eq!(two.move_in(0, nas, MoveReason::Switch), CommandOutcome::Done);
+    assert_eq!(two.source().path, b"disk://data");
+    assert_eq!(two.source().reading.from.as_deref(), Some("/srv/copy/disk.raw"));
+    assert!(two.source().mirror_on(nas).is_none(), "the original is apart after a switch too");
+    let back = two.say(nas, Command::SetReading { source: s::source(1), reading });
+    assert_eq!(back, CommandOutcome::Refused(Refusal::State(MIRRORED)));
+    assert_eq!(two.change(nas, put(b"/srv/new", None)), CommandOutcome::Done);
+    assert_eq!(two.change(nas, MirrorChange::Rejoin {}), CommandOutcome::Done);
+    assert_eq!(two.source().mirror_on(nas).unwrap().path, b"/srv/new");
 }

@@ -138,7 +138,7 @@ pub async fn begin(api: &Data<Api>, by: Caller, source: &str, action: JobAction)
                 apply,
             })
         }
-        JobAction::Rejoin { apply } => Ok(mirrors::rejoin(apply)),
+        JobAction::Rejoin { to, apply } => mirrors::rejoin(to.as_deref(), apply),
     }?;
     let mut jobs = api.jobs.lock();
     let of_source = jobs.running::<SourceJob>().filter(|job| job.kind.source.id == source.id);

@@ -140,7 +140,10 @@ impl SourceView {
             auto_drill: s.has_auto_drill(),
             mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_reachable(id))
                 .into_iter()
-                .map(|folder| MirrorView { why: folder.why.map(|why| api.outside(&why)), ..folder })
+                .map(|folder| {
+                    let outside = |why: Option<_>| why.map(|why| api.outside(&why));
+                    MirrorView { why: outside(folder.why), obstacle: outside(folder.obstacle), ..folder }
+                })
                 .collect(),
             moves: MoveView::all(state, s),
             priority: s.priority,

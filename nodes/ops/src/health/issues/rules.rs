@@ -428,6 +428,8 @@ impl HealthInputs<'_> {
             if s.mirrors.is_challenged && readiness.is_some_and(|it| it.waits) {
                 all.push(about(HealthIssueKind::TakeoverWaits { path: folder() }));
             }
+            let obstacle = record.report.obstacle.clone();
+            all.extend(obstacle.map(|why| about(HealthIssueKind::MirrorCannotStart { path: folder(), why })));
             let aside = record.report.put_aside.first().cloned();
             all.extend(aside.map(|aside| about(HealthIssueKind::MirrorPutAside { path: folder(), aside })));
         }

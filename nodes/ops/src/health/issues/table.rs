@@ -524,6 +524,11 @@ table! {
             text: "another node has taken over from {path}, which may contain changes that were not backed up";
             commands: [t!("zoneward mirror rejoin {}", typed(path))];
         }
+        MirrorCannotStart { path: String, why: Text } = ("mirror-cannot-start", Warning, Source) {
+            text: "the virtual machine in the mirror {path} could not start after a takeover: {why}";
+            commands: [t!("zoneward mirror update {}", typed(path))];
+            private: [why];
+        }
         MirrorPutAside { path: String, aside: String } = ("mirror-put-aside", Warning, Source) {
             text: "some files in {path} were not backed up, and were moved aside: copy what you need from {aside}";
             commands: [

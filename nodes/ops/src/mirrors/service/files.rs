@@ -15,7 +15,7 @@ use zoneward_sectors::ids::{LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::RestoreProgress;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::steady_ms;
-use zoneward_zone::util::log::again;
+use zoneward_zone::util::log::{again, dropped};
 
 use super::{FolderKeeper, MirrorBackoff, PROBE};
 use crate::errors::Failure;
@@ -177,6 +177,8 @@ impl FolderKeeper {
     fn update(&self, trail: &mut UpdateTrail) -> Result<(), Failure> {
         // A command that holds the trees updates them itself.
         let Some(mut trees) = MirrorTrees::try_lock(&self.home, self.id)? else { return Ok(()) };
+        // Images that a crash has left torn must not wait for the zone. The update reports a failure of this.
+        dropped("undo an interrupted update of a mirror", trees.recover());
         self.node.need_majority()?;
         let (version, updated, reported) =
             self.gated(|watch| update::bring(&self.context(), &mut trees, self.id, None, trail, watch))??;

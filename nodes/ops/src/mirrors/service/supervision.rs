@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::info;
 use zoneward_backup::heads::freshness::demand_newest;
+use zoneward_model::records::Source;
 use zoneward_restore::mirror::MirrorTrees;
 use zoneward_sources::kinds::folder::require_present;
+use zoneward_sources::standby;
 use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::home::mirrors::{MirrorLock, MirrorSettings, ProgramState};
 use zoneward_zone::util::clock::steady_ms;
@@ -18,7 +20,7 @@ use super::{FolderKeeper, MirrorBackoff, TICK};
 use crate::OpContext;
 use crate::errors::Failure;
 use crate::mirrors::program::running;
-use crate::mirrors::{in_brief, known, require_folder};
+use crate::mirrors::{images, in_brief, known, require_folder};
 
 /// Whether the state directory's record leaves it possible that the program runs. `None`: no command has run yet.
 fn may_be_running(program: Option<&ProgramState>) -> bool {
@@ -63,6 +65,8 @@ impl FolderKeeper {
         let mut starts = MirrorBackoff::new();
         // This state directory may have missed a takeover that left it a quorum of its own.
         let mut is_in_doubt = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.is_live_on(self.me()));
+        let mut fences = MirrorBackoff::new();
+        let mut is_fenced = false;
         let runs = running();
         self.each_tick(|_, source| {
             let may_run = self.may_run(&mut settings);
@@ -78,6 +82,13 @@ impl FolderKeeper {
             } else if !source.mirrors.is_started {
                 self.untold.lock().get_or_insert(None);
             }
+            is_fenced &= self.has_lost(source);
+            if self.has_lost(source) && !is_fenced {
+                fences.run(self, "remove a machine that has moved", || {
+                    is_fenced = self.fence(source)?;
+                    Ok(())
+                });
+            }
         });
         // Without the daemon, nothing would stop the program before a mirror takes over.
         let is_followed = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.mirrors.folders.len() > 1);
@@ -85,6 +96,29 @@ impl FolderKeeper {
         if must_stop && may_be_running(self.recorded_program().as_ref()) {
             MirrorBackoff::new().run(self, "stop a program", || self.stop(&settings));
         }
+        if let Some(source) = self.node.cluster.view().sources.get(&self.id).filter(|source| self.has_lost(source)) {
+            MirrorBackoff::new().run(self, "remove a machine that has moved", || self.fence(source).map(drop));
+        }
+    }
+
+    /// Whether a machine has moved from this node to another.
+    fn has_lost(&self, source: &Source) -> bool {
+        let me = self.me();
+        let has_left = match source.mirrors.folders.get(&me) {
+            Some(folder) => folder.is_apart,
+            None => source.mirrors.moves.iter().any(|moved| moved.from == me),
+        };
+        standby::is_machine(source) && has_left && !source.is_live_on(me)
+    }
+
+    /// `false` while a command holds the lock of the program.
+    fn fence(&self, source: &Source) -> Result<bool, Failure> {
+        let lock = self.records.try_lock(MirrorLock::Program);
+        if matches!(lock, Ok(None)) {
+            return Ok(false);
+        }
+        standby::retire(&self.home, source)?;
+        Ok(true)
     }
 
     fn stop(&self, settings: &MirrorSettings) -> Result<(), Failure> {
@@ -113,7 +147,7 @@ impl FolderKeeper {
         if !self.hold(&cx)? {
             return Ok(());
         }
-        let started = match self.prepare(&cx, is_in_doubt) {
+        let started = match self.prepare(&cx, settings, program.is_none(), is_in_doubt) {
             Ok(()) => self.run_start(settings),
             Err(failure) => Err(failure),
         };
@@ -124,16 +158,39 @@ impl FolderKeeper {
     }
 
     /// Fails unless this state directory is up to date and the folder has its files. Then the folder stops being a
-    /// mirror.
-    fn prepare(&self, cx: &OpContext, is_in_doubt: &mut bool) -> Result<(), Failure> {
+    /// mirror, and a machine of libvirt starts. `is_first`: the source has just got its first mirror.
+    fn prepare(
+        &self,
+        cx: &OpContext,
+        settings: &MirrorSettings,
+        is_first: bool,
+        is_in_doubt: &mut bool,
+    ) -> Result<(), Failure> {
         if *is_in_doubt {
             cx.with_zone(demand_newest)?;
             *is_in_doubt = false;
         }
-        // Many programs would create a missing folder, and start with no data.
-        require_folder(&self.folder)?;
-        cx.read_zone(|zone| Ok(require_present(zone, known(zone.state(), self.id)?, &self.folder)?))?;
-        Ok(self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id))?.go_live()?)
+        let state = cx.newest_state();
+        let source = known(&state, self.id)?;
+        let lock = || self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id));
+        if !source.has_images() {
+            // Many programs would create a missing folder, and start with no data.
+            let folder = self.folder();
+            require_folder(&folder)?;
+            cx.read_zone(|zone| Ok(require_present(zone, source, &folder)?))?;
+            return Ok(lock()?.go_live()?);
+        }
+        let mut trees = lock()?;
+        if let Some(folder) = trees.standby_folder().map(ToOwned::to_owned) {
+            trees.require_present()?;
+            standby::activate(images::here(cx, &state), source, &folder, settings.as_stored)?;
+            trees.go_live()?;
+        }
+        // A new mirror is no reason to start a machine that its owner has left off.
+        if !is_first {
+            standby::start(images::here(cx, &state), source)?;
+        }
+        Ok(())
     }
 
     /// Runs `--start`, and aborts it when the program may no longer run.

@@ -59,7 +59,7 @@ fn record(session: &ConfigSession, source: &Source, node: NodeId, settings: &Mir
     let state = session.state();
     let initial = MirrorSettings::default();
     let folder = source.mirrors.folders.get(&node);
-    let path = folder.map_or(&source.path, |folder| &folder.path);
+    let path = folder.map_or(source.first_folder(), |folder| &folder.path);
     let is_live = source.is_live_on(node);
     // After a switch, the source's old folder is a mirror that the file has as a source.
     let is_implied = node != session.me() || (!is_live && sources::is_in_file(session, path));

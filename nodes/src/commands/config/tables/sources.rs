@@ -267,6 +267,9 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
             }
             // With mirrors, only a switch moves a source.
             let readers = old.mirrors.folders.is_empty().then_some(nodes);
+            if !old.mirrors.moves.is_empty() {
+                settings.reading.from = None;
+            }
             let request = ChangeSource { id: old.id, readers, settings, seen: None };
             session.operate(|cx| sources::change(cx, request))?
         }
@@ -349,6 +352,7 @@ fn is_all_in_file(session: &ConfigSession, entry: &ConfigEntry, source: &Source,
         Some(_) if source.path == path => true,
         // A source that has moved to a mirror has a folder which that node has allowed itself.
         Some(_) if !source.mirrors.folders.is_empty() => false,
+        None if !source.mirrors.moves.is_empty() => false,
         _ => true,
     };
     is_its_folder && !NEED_CONSENT.iter().any(is_extra)

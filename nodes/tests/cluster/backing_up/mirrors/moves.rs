@@ -110,8 +110,12 @@ fn the_pages_lead_through_a_death_and_back() {
             &block.replace("systemctl stop cloud", &house.script("stop", i)).replace("*/5 * * * *", "0 0 1 1 *"),
         );
     };
-    let [add, set, switch, auto] = &blocks("recovery/mirrors.md")[..] else { panic!("recovery/mirrors.md has other blocks") };
-    let [takeover, rejoin, back] = &blocks("recovery/failover.md")[..] else { panic!("recovery/failover.md has other blocks") };
+    let [add, set, switch, auto] = &blocks("recovery/mirrors.md")[..] else {
+        panic!("recovery/mirrors.md has other blocks")
+    };
+    let [takeover, rejoin, back] = &blocks("recovery/failover.md")[..] else {
+        panic!("recovery/failover.md has other blocks")
+    };
     assert_eq!(blocks("recovery/failover.md"), blocks("recovery/failover.zh.md"));
     ["both", "there", "here"].iter().for_each(|name| house.write(NAS, name, "stored"));
     house.ok(NAS, &["backup"]);

@@ -38,6 +38,12 @@ pub struct Machine {
     pub command_line: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Text>,
+    /// libvirt starts it when the host boots.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub autostart: bool,
+    /// The service `libvirt-guests` starts it at boot, if it was running when the host shut down.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resumes_at_boot: bool,
     #[serde(skip)]
     pub definition: Option<String>,
     #[serde(skip)]

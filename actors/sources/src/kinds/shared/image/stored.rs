@@ -62,6 +62,11 @@ impl StoredImages {
         self.files.contains_key(name.as_bytes())
     }
 
+    /// The bytes of all files, without their holes.
+    pub(crate) fn data_len(&self) -> u64 {
+        self.files.values().map(|extents| extents.sums().data_len).sum()
+    }
+
     pub(crate) fn extents(&self, name: &str) -> Result<&Extents> {
         let found = if name.is_empty() { None } else { self.files.get(name.as_bytes()) };
         found.ok_or_else(|| WorkloadError::Unfit(t!("its checkpoint has no file {name}")))

@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 
 use zoneward_base::message::Text;
 
+use crate::commands::apply::retention::versions::check_level;
 use crate::commands::apply::sources::path_clashes;
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow, leases, nodes, parallel};
 use crate::limits::{AUTO_S, MIRROR_LIST_MAX, MOVES_MAX, PATH_LEN_MAX, WHY_LEN_MAX};
 use crate::planning::work::Work;
 use crate::planted::{Bug, planted};
 use crate::records::{MemberState, NodeId, Source, SourceId, State};
-use crate::sources::mirrors::{self, MirrorFolder, MirrorMove, MirrorReport, MoveReason};
+use crate::sources::mirrors::{self, DISK_IMAGE, MirrorFolder, MirrorMove, MirrorReport, MoveReason};
 use crate::sources::names::SourceName;
+use crate::sources::workloads::Workload;
 
 const NO_FOLDER: Refusal = Refusal::Unknown("the mirror");
 const UNFIT: Refusal = Refusal::State("the mirror");
@@ -26,16 +28,20 @@ pub fn change(change: &mut StateChange<'_>, id: SourceId, request: &mirrors::Mir
     let live = source.live_device().ok_or(Refusal::State("the source"))?;
     let me = change.node;
     let may_take_over = source.auto_s(change.node).is_some();
+    if let mirrors::MirrorChange::Put { path, auto_s } = request {
+        check_put(change.state, &source, me, path, *auto_s)?;
+    }
+    let first = MirrorFolder { path: source.first_folder().to_vec(), ..MirrorFolder::default() };
+    let has_images = source.has_images();
     let all = &mut *source.mirrors;
     match request {
         mirrors::MirrorChange::Put { path, auto_s } => {
-            check_put(change.state, me, path, *auto_s)?;
-            all.folders
-                .entry(live)
-                .or_insert_with(|| MirrorFolder { path: source.path.clone(), ..MirrorFolder::default() });
+            all.folders.entry(live).or_insert(first);
             let own =
                 all.folders.entry(me).or_insert_with(|| MirrorFolder { path: path.clone(), ..MirrorFolder::default() });
-            if own.path != *path {
+            if has_images && own.is_apart {
+                own.path.clone_from(path);
+            } else if own.path != *path {
                 return Err(Refusal::Exists("the mirror"));
             }
             own.auto_s = *auto_s;
@@ -95,10 +101,21 @@ pub fn change(change: &mut StateChange<'_>, id: SourceId, request: &mirrors::Mir
     Ok(())
 }
 
-fn check_put(state: &State, me: NodeId, path: &[u8], auto_s: Option<u32>) -> ApplyResult {
+fn check_put(state: &State, source: &Source, me: NodeId, path: &[u8], auto_s: Option<u32>) -> ApplyResult {
     nodes::check_keeps_data(state, me)?;
-    if !SourceName::Path(path).is_valid() {
+    let is_first_folder = source.is_live_on(me) && path == source.first_folder();
+    // The path of a mirror of images becomes part of `--from`, or of libvirt's definition.
+    let fits_source = !source.has_images() || str::from_utf8(path).is_ok();
+    let is_valid = SourceName::Path(path).is_valid() && fits_source;
+    if !is_first_folder && !is_valid {
         return Err(Refusal::Range("the path"));
+    }
+    if source.has_images() {
+        check_level(state)?;
+        // QEMU outlives a dead daemon, so no lease could stop it.
+        if auto_s.is_some() {
+            return Err(Refusal::Range("the time for --auto"));
+        }
     }
     if let Some(seconds) = auto_s
         && !AUTO_S.contains(&seconds)
@@ -115,7 +132,8 @@ fn check_report(report: &MirrorReport) -> ApplyResult {
     if longest_list > MIRROR_LIST_MAX || paths.any(|path| path.len() > 5 * PATH_LEN_MAX) {
         return Err(Refusal::Range("the path"));
     }
-    check_failure(report.failure.as_ref())
+    check_failure(report.failure.as_ref())?;
+    check_failure(report.obstacle.as_ref())
 }
 
 fn check_failure(failure: Option<&Text>) -> ApplyResult {
@@ -171,16 +189,27 @@ fn moved(change: &StateChange<'_>, id: SourceId, turn: u64, to: NodeId, how: Mov
     if !is_allowed || turn != old.mirrors.turn {
         return Err(UNFIT);
     }
-    let mut source = Source { path: mirror.path.clone(), nodes: vec![to], ..old.clone() };
+    let mut source = Source { nodes: vec![to], ..old.clone() };
+    match old.workload() {
+        None => source.path.clone_from(&mirror.path),
+        Some(Workload::Disk) => {
+            source.reading.from = Some(format!("{}/{DISK_IMAGE}", String::from_utf8_lossy(&mirror.path)));
+        }
+        Some(_) => {}
+    }
     if change.state.blocker_of(&source).is_some() {
         return Err(Refusal::Exists("a source with this path"));
     }
     // The folder differs from the one this node last read.
     source.grounds.remove(&to);
+    if old.has_images() {
+        // The old disks stay, and must not pass for current ones if the source is ever given back by hand.
+        source.grounds.remove(&from);
+    }
     let all = &mut *source.mirrors;
     for (node, holds) in [(from, change.state.newest_version(id)), (to, None)] {
         let Some(folder) = all.folders.get_mut(&node) else { continue };
-        folder.is_apart = node == from && !how.is_planned();
+        folder.is_apart = node == from && (old.has_images() || !how.is_planned());
         folder.report =
             MirrorReport { holds, put_aside: std::mem::take(&mut folder.report.put_aside), ..MirrorReport::default() };
     }
@@ -202,7 +231,7 @@ pub fn forget_node(change: &mut StateChange<'_>, node: NodeId) {
     }
 }
 
-/// Refuses a change of readers, or of who can open the backups, while a source has mirrors.
+/// Refuses a change of readers, of `--from`, or of who can open the backups, while a source has mirrors.
 pub fn refuse_mirrored(source: &Source) -> ApplyResult {
     if source.mirrors.is_empty() { Ok(()) } else { Err(Refusal::State(mirrors::MIRRORED)) }
 }

@@ -82,15 +82,16 @@ pub fn takeover(request: Takeover) -> Result<JobWork, Problem> {
     }))
 }
 
-pub fn rejoin(apply: bool) -> JobWork {
-    Box::new(move |cx, job| {
+pub fn rejoin(to: Option<&str>, apply: bool) -> Result<JobWork, Problem> {
+    let to = to.map(|to| path_of(to.as_bytes(), "/to")).transpose()?;
+    Ok(Box::new(move |cx, job| {
         let lists: Vec<PathSample> = if apply {
-            vec![watched(job, |watch| mirrors::rejoin(cx, job.source.id, watch))?.1.put_aside]
+            vec![watched(job, |watch| mirrors::rejoin(cx, job.source.id, to.as_deref(), watch))?.1.put_aside]
         } else {
             let found = watched(job, |watch| mirrors::divergence(cx, job.source.id, watch))?;
             vec![found.both, found.here]
         };
         let names = lists.iter().flat_map(|list| &list.first).take(LINES_MAX).map(|path| show_path(path)).collect();
         Ok(JobResult { names, count: lists.iter().map(|list| list.count).sum(), ..JobResult::default() })
-    })
+    }))
 }

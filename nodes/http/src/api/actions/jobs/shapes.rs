@@ -58,6 +58,9 @@ pub enum JobAction {
     },
     /// Makes a detached folder a mirror. Without `apply`, the result only names the files that differ.
     Rejoin {
+        /// A new folder for the mirror of a disk or a machine, whose original disks are never overwritten.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        to: Option<String>,
         #[serde(default)]
         apply: bool,
     },
