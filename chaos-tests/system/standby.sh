@@ -63,6 +63,12 @@ found_all_of() {
     echo "a switch to $node has kept all $last writes"
 }
 
+newest_counter() {
+    rm -f newest.raw
+    zoneward -q restore latest:vm://web/vdb.raw --into newest.raw
+    echo $((10#$(debugfs -R 'cat counter' newest.raw 2>/dev/null)))
+}
+
 manual() {
     two_nodes
     make_counter
@@ -124,9 +130,7 @@ manual() {
     same "$(cksum nas/srv/web/*.raw)" "$old"
     on attic
     zoneward -q backup vm://web
-    zoneward -q restore latest:vm://web/vdb.raw --into newest.raw
-    below "$second" $((10#$(debugfs -R 'cat counter' newest.raw 2>/dev/null)))
-    rm newest.raw
+    below "$second" "$(newest_counter)"
     echo "the old primary has stayed off"
 
     on nas
@@ -142,6 +146,8 @@ manual() {
     switch_on nas
     start_daemon
     till eval 'virsh domstate web | grep running'
+    # The source is this node's again, but its offline backup of the outdated disks must not count.
+    below $((last - 1)) "$(newest_counter)"
 }
 
 # UEFI's shell sets a variable. Only a machine with the stored variables shows it.

@@ -14,7 +14,7 @@ fn comes_back(kind: Kind, address: &str) {
     let wanted = live.types(&facts);
     assert!(sh.advice_on(&live.socket).unwrap().contains(&main));
     sh.follows(
-        &format!("databases/{}.md", kind.family),
+        &format!("sources/databases/{}.md", kind.family),
         &[(address, &live.socket), (&format!("{}://main", kind.family), &main)],
     );
     assert_eq!(sh.advice_on(&live.socket), None);
