@@ -426,7 +426,9 @@ impl MirrorTrees {
     /// stay.
     pub fn clear(&mut self, zone: &Zone, good: Option<LayerId>, progress: &RestoreProgress) -> Result<(), MirrorError> {
         if !self.intent_log.follows && self.intent_log.images.is_some() {
-            return self.delete_unused_logs(&MirrorPlace::open(self.path())?);
+            // The user may have deleted the work folder, or moved the live disks elsewhere.
+            let has_work_folder = work_path(self.path()).exists();
+            return if has_work_folder { self.delete_unused_logs(&MirrorPlace::open(self.path())?) } else { Ok(()) };
         }
         if self.intent_log.follows || self.intent_log.current.is_none() {
             return Ok(());

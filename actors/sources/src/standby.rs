@@ -97,6 +97,9 @@ pub fn shut_down(here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneErr
 pub fn is_in_use(source: &Source, stop: &Arc<AtomicBool>) -> Result<bool, ZoneError> {
     let found = if is_machine(source) {
         Monitor::open(&MachineAccess::of(source), &WaitLimits::of(source, stop)).map(|monitor| monitor.is_some())
+    } else if !disk::path_of(source).exists() {
+        // The source's `--before` may create it.
+        Ok(false)
     } else {
         BlockDevice::open(disk::path_of(source), OFlags::RDONLY).map(|unused| unused.is_none())
     };

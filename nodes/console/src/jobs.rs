@@ -133,6 +133,11 @@ fn verdict(v: &PageRequest, job: &JobView) -> (StatusColor, Html, String) {
         (_, JobAction::Takeover { .. }) => {
             good(made(say!(v, "@ is live on this node")), say!(v, "It has the files from {time}."))
         }
+        (_, JobAction::Rejoin { to: Some(to), apply: false }) => (
+            StatusColor::Warn,
+            named(say!(v, "Create a mirror in @?"), &[to]),
+            say!(v, "It is filled from the old disks, which are not changed."),
+        ),
         (_, JobAction::Rejoin { apply: false, .. }) => (
             StatusColor::Warn,
             plain(say!(v, "Make this folder a mirror of the live folder again?")),
@@ -198,7 +203,9 @@ fn next(v: &PageRequest, job: &JobView) -> Html {
         (JobState::Done, JobAction::Rejoin { to, apply: false }) => {
             let mut fields = vec![("action", "rejoin"), ("apply", "on")];
             fields.extend(to.as_deref().map(|to| ("to", to)));
-            parts::post(v, &addresses::new_job(&job.source), say!(v, "Move them aside and resync"), false, &fields)
+            let label =
+                if to.is_some() { say!(v, "Fill the new folder") } else { say!(v, "Move them aside and resync") };
+            parts::post(v, &addresses::new_job(&job.source), label, false, &fields)
         }
         (JobState::Failed, JobAction::Load { on: Some(on), .. }) => {
             link(addresses::load(&job.source, on), say!(v, "Choose again"))

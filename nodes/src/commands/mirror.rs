@@ -94,7 +94,7 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
                     &json!({"schema": "zoneward.mirror-update/1", "mirrors": [report_updated(out, zone, id, &updated)]}),
                 );
             } else {
-                let found = watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?;
+                let found = watched(g, zone, |cx, watch| mirrors::divergence(cx, id, to.as_deref(), watch))?;
                 report_divergence(out, &found, has_images(zone, id));
             }
             return Ok(exit::OK);

@@ -30,4 +30,6 @@ scripted! {
     a_machine_without_libvirt_is_never_backed_up_from_its_old_disks,
     a_new_mirror_names_what_would_not_work,
     a_primary_that_was_only_cut_off_is_fenced_when_it_hears_of_the_takeover,
+    a_primary_with_the_only_vote_waits_for_its_standby_after_a_boot,
+    a_mirror_that_was_removed_from_afar_never_becomes_live,
 }

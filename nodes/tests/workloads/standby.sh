@@ -347,6 +347,14 @@ a_primary_that_was_only_cut_off_is_fenced_when_it_hears_of_the_takeover() {
     grep 'did not shut down within 8 s' said
     same "$(virsh domstate web)" running
 
+    # Its backups are refused, but its guest may have work that none holds.
+    virsh -q qemu-monitor-command web --hmp 'qemu-io -d virtio-disk0/virtio-backend "write -z 0 2M"'
+    says 4 ZW-1401 backup
+    truncate -s 0 content
+    truncate -s 2M content
+    on attic
+    says 4 'still answers' mirror takeover vm://web --apply
+
     kill -STOP "${daemon[nas]}"
     on attic
     till zoneward mirror takeover vm://web
@@ -359,11 +367,62 @@ a_primary_that_was_only_cut_off_is_fenced_when_it_hears_of_the_takeover() {
     same "$(pgrep -cf guest=web)" 1
     qemu-img compare -q -F raw web.qcow2 content
     # The saved definition brings the old machine back, but not its backups.
-    virsh -q define nas/zone/mirrors/*/domain.xml
+    virsh -q define nas/zone/mirrors/*/*-domain.xml
     on attic
     zoneward -q mirror remove vm://web --node nas
     zoneward -q mirror remove vm://web
     zoneward -q source set vm://web --node nas
     on nas
     till eval 'says 4 "has not been allowed" backup vm://web'
+}
+
+a_primary_with_the_only_vote_waits_for_its_standby_after_a_boot() {
+    has_libvirt=1
+    two_nodes
+    on attic
+    noise 2M >content
+    qemu-img convert -f raw -O qcow2 content web.qcow2
+    define web 32 ''
+    virsh -q start web
+    zoneward -q source add vm://web
+    zoneward -q backup
+    on nas
+    till has_checkpoint 1
+    zoneward -q mirror add vm://web --to /srv/web
+    till is_current
+    pull_plug attic
+    pull_plug nas
+    switch_on attic
+    start_daemon
+    till mirrors '.why | test("may have taken over")'
+    same "$(virsh domstate web)" 'shut off'
+    switch_on nas
+    start_daemon
+    on attic
+    till eval 'virsh domstate web | grep running'
+}
+
+a_mirror_that_was_removed_from_afar_never_becomes_live() {
+    two_nodes
+    mkdir disks
+    noise 2M >disks/vda.raw
+    next_version
+    zoneward -q mirror add vm://web --to /srv/web
+    till is_current
+    on nas
+    zoneward -q mirror remove vm://web --node attic
+    zoneward -q mirror remove vm://web
+    zoneward -q source set vm://web --node attic
+    scribble disks/vda.raw 3 1
+    on attic
+    run_machine "$PWD/disks"
+    till zoneward -q source add vm://web --from /srv/web.qmp
+    zoneward -q backup vm://web --allow-empty
+    end_machine
+    on nas
+    till zoneward -q mirror add vm://web --to /srv/web
+    till grep 'program started' attic.log
+    on attic
+    zoneward -q backup vm://web
+    zoneward cat latest vm://web/vda.raw | cmp - disks/vda.raw
 }

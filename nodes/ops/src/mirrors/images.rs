@@ -5,7 +5,6 @@ use std::path::Path;
 use zoneward_base::message::Text;
 use zoneward_model::limits::WHY_LEN_MAX;
 use zoneward_model::records::{Source, State};
-use zoneward_restore::mirror::MirrorTrees;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::system::free_space::DiskSpace;
 use zoneward_sources::ReadingDevice;
@@ -40,7 +39,8 @@ pub(super) fn check_settings(state: &State, source: &Source, auto_s: Option<u32>
 
 fn preview<'s>(cx: &OpContext, source: &'s Source, as_stored: bool) -> Result<StandbyPreview<'s>, Failure> {
     cx.read_zone(|zone| {
-        let version = newest(zone.state(), source)?;
+        let advice = t!("back it up on its node first: zoneward backup {name}", name = show_path(&source.path));
+        let version = newest(zone.state(), source).map_err(|e| e.help(advice))?;
         let gone = || Failure::new(table::NO_SUCH_CHECKPOINT, t!("checkpoint {} no longer exists", version.seq));
         let checkpoint = zone.state().checkpoints.get(&version.checkpoint).ok_or_else(gone)?;
         Ok(StandbyPreview::of(zone, checkpoint, source, as_stored)?)
@@ -56,8 +56,7 @@ pub(super) fn review(
     settings: &MirrorSettings,
 ) -> Result<Vec<Text>, Failure> {
     let name = show_path(&source.path);
-    let StandbyPreview { data_len, machine } = preview(cx, source, settings.as_stored)
-        .map_err(|e| e.help(t!("back it up on its node first: zoneward backup {name}")))?;
+    let StandbyPreview { data_len, machine } = preview(cx, source, settings.as_stored)?;
     let is_new = std::fs::read_dir(path).map_or(true, |mut entries| entries.next().is_none());
     let disk = DiskSpace::at(path.ancestors().find(|above| above.exists()).unwrap_or(path));
     if is_new && disk.check(data_len).is_err() {
@@ -99,10 +98,11 @@ pub(super) fn losses(cx: &OpContext, source: &Source, as_stored: bool) -> Vec<Te
     }
 }
 
-/// Why the machine in this node's mirror could not start here.
-pub(super) fn obstacle(cx: &OpContext, source: &Source, trees: &MirrorTrees) -> Result<Option<Text>, Failure> {
-    let Some(folder) = trees.standby_folder() else { return Ok(None) };
-    if !standby::is_of_libvirt(source) {
+/// Why the machine in this node's mirror could not start here. Nothing is known while the folder is being filled or
+/// updated.
+pub(super) fn obstacle(cx: &OpContext, source: &Source, folder: &Path) -> Result<Option<Text>, Failure> {
+    let has_files = std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
+    if !standby::is_of_libvirt(source) || !has_files {
         return Ok(None);
     }
     let as_stored = MirrorRecords::of(cx.home(), source.id).settings()?.as_stored;

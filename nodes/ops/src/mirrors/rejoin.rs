@@ -55,13 +55,21 @@ fn check_rejoin(cx: &OpContext, state: &State, source: &Source, path: &Path) -> 
 }
 
 /// The files that [`rejoin`] would put aside or replace.
-pub fn divergence(cx: &OpContext, id: SourceId, watch: &MirrorObserver) -> Result<OpOutcome<Divergence>, Failure> {
+pub fn divergence(
+    cx: &OpContext,
+    id: SourceId,
+    to: Option<&Path>,
+    watch: &MirrorObserver,
+) -> Result<OpOutcome<Divergence>, Failure> {
     let _reader = ReaderLock::in_home(cx.home());
     let state = cx.confirmed_state()?;
     let source = known(&state, id)?;
     let folder = apart(source, cx.me())?;
     let newest = newest(&state, source)?;
     let versions = (parted_at(&state, source, cx.me()).unwrap_or(newest), newest);
+    if to.is_some() {
+        folder_for(cx, &state, source, to)?;
+    }
     let found = if source.has_images() {
         let former = standby::former_disks(cx.home(), source, &folder.path);
         cx.read_zone(|zone| Ok(mirror::image_divergence(zone, id, &former, versions, watch.progress)?))?
@@ -72,19 +80,27 @@ pub fn divergence(cx: &OpContext, id: SourceId, watch: &MirrorObserver) -> Resul
     Ok(OpOutcome::with_warnings(found, alarms::warnings(&state, cx.me(), newest.checkpoint, &[source])))
 }
 
-/// The folder in which this node rejoins: `to`, or else the one that it has.
-fn folder_for(source: &Source, own: &Path, to: Option<&Path>, records: &MirrorRecords) -> Result<PathBuf, Failure> {
-    let has_folder = !source.has_images() || records.intent_log()?.path == own.as_os_str().as_bytes();
-    match to {
-        Some(_) if !source.has_images() => Err(Failure::new(
+/// The folder in which this node rejoins: `to`, or else the one that it has. Fails if it cannot become a mirror.
+fn folder_for(cx: &OpContext, state: &State, source: &Source, to: Option<&Path>) -> Result<PathBuf, Failure> {
+    let own = apart(source, cx.me())?;
+    if to.is_some() && !source.has_images() {
+        return Err(Failure::new(
             table::BAD_COMMAND_LINE,
             "--to is only for a disk or a virtual machine: a folder rejoins in place",
-        )),
-        Some(to) => Ok(real(to)),
-        None if has_folder => Ok(own.to_owned()),
-        None => Err(refused("the original disks are never overwritten, so their mirror needs a new folder")
-            .help(t!("zoneward mirror rejoin {} --to DIR --apply", word(&source.path)))),
+        ));
     }
+    if let Some(new) = to.map(real).filter(|to| to != path_of(own)) {
+        check_new_folder(cx, state, source, &new, false, "specify a new or empty folder")?;
+        return Ok(new);
+    }
+    if source.has_images() && MirrorRecords::of(cx.home(), source.id).intent_log()?.path != own.path {
+        return Err(refused("the original disks are never overwritten, so their mirror needs a new folder")
+            .help(t!("zoneward mirror rejoin {} --to DIR --apply", word(&source.path))));
+    }
+    check_rejoin(cx, state, source, path_of(own))?;
+    require_folder(path_of(own))
+        .map_err(|e| e.help("if its disk was replaced, create the folder and run this command again"))?;
+    Ok(path_of(own).to_owned())
 }
 
 /// Removes the commands of a disk or a machine that rejoins in a new folder. They would start the outdated disks.
@@ -112,15 +128,7 @@ pub fn rejoin(
     let folder = apart(source, cx.me())?;
     let records = MirrorRecords::of(cx.home(), id);
     let own = path_of(folder);
-    let path = &folder_for(source, own, to, &records)?;
-    let is_new = path != own;
-    if is_new {
-        check_new_folder(cx, &state, source, path, false, "specify a new or empty folder")?;
-    } else {
-        check_rejoin(cx, &state, source, path)?;
-        require_folder(path)
-            .map_err(|e| e.help("if its disk was replaced, create the folder and run this command again"))?;
-    }
+    let path = &folder_for(cx, &state, source, to)?;
     let _program = watch.lock(|| records.try_lock(MirrorLock::Program))?;
     if records.program()? != Some(ProgramState::Stopped) {
         ProgramCommands { records: &records, settings: &records.settings()?, folder: own.to_owned() }.stop()?;
@@ -129,7 +137,7 @@ pub fn rejoin(
     let mut warnings = Vec::new();
     if source.has_images() {
         standby::retire(cx.home(), source)?;
-        if is_new {
+        if path != own {
             warnings.extend(forget_commands(source, &records)?);
         }
         warnings.extend(images::review(cx, source, path, &records.settings()?)?);

@@ -81,7 +81,7 @@ impl SettingsChange {
     }
 }
 
-fn votes(cx: &OpContext) -> Result<usize, Failure> {
+pub(super) fn votes(cx: &OpContext) -> Result<usize, Failure> {
     let members = cx.read_zone(|zone| Ok(zone.members()?))?;
     let Some(members) = members else { return Ok(0) };
     Ok(members.into_values().filter(|votes| *votes).count())

@@ -10,7 +10,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::MirrorRecords;
 
 use super::ransomware_check::last_good;
-use super::{MirrorObserver, change, images, in_brief, known, own_mirror};
+use super::{MirrorObserver, change, images, in_brief, known, own_mirror, path_of};
 use crate::errors::{Failure, exit, table};
 use crate::health::alarms;
 use crate::text::units::show_path;
@@ -132,7 +132,8 @@ pub(super) fn bring(
     let _reader = ReaderLock::in_home(cx.home());
     let state = cx.newest_state();
     let source = known(&state, id)?;
-    let before = &own_mirror(&state, source, cx.me())?.report;
+    let mirror = own_mirror(&state, source, cx.me())?;
+    let before = &mirror.report;
     let version = match version {
         Some(version) => version,
         None => newest(&state, source)?,
@@ -150,7 +151,7 @@ pub(super) fn bring(
             MirrorReport { failure: Some(in_brief(e)), put_aside, obstacle: before.obstacle.clone(), ..trees.report() }
         }
         Ok(_) => {
-            let obstacle = images::obstacle(cx, source, trees)?;
+            let obstacle = images::obstacle(cx, source, path_of(mirror))?;
             MirrorReport { checked: Some(source.mirrors.turn), obstacle, ..trees.report() }
         }
     };

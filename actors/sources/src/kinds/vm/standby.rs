@@ -274,7 +274,10 @@ pub(crate) fn retire(home: &Path, domain: &LibvirtDomain, source: &Source) -> Re
     let machine = described?;
     remember(home, source, Path::new(""), &machine)?;
     let records = MirrorRecords::of(home, source.id);
-    let save = |name, content: &[u8]| records.save_former(name, content).map_err(std::io::Error::from);
+    // A later definition may lack devices that only this host has, so none replaces an earlier one.
+    let seq = source.mirrors.moves.last().map_or(0, |last| last.seq);
+    let save =
+        |name, content: &[u8]| records.save_former(&format!("{seq}-{name}"), content).map_err(std::io::Error::from);
     save(definition::FILE, machine.definition.as_deref().unwrap_or_default().as_bytes())?;
     if domain.exists(timeouts)? {
         if let Some(tpm) = machine.file(TPM) {

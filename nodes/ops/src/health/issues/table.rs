@@ -521,7 +521,8 @@ table! {
             commands: [t!("zoneward mirror takeover {}", typed(path))];
         }
         MirrorApart { path: String } = ("mirror-apart", Warning, Source) {
-            text: "another node has taken over from {path}, which may contain changes that were not backed up";
+            text: "{path} has been replaced by a mirror, and is not used until it rejoins. After a takeover it may contain \
+                changes that were not backed up";
             commands: [t!("zoneward mirror rejoin {}", typed(path))];
         }
         MirrorCannotStart { path: String, why: Text } = ("mirror-cannot-start", Warning, Source) {

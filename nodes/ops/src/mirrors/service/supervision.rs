@@ -20,7 +20,8 @@ use super::{FolderKeeper, MirrorBackoff, TICK};
 use crate::OpContext;
 use crate::errors::Failure;
 use crate::mirrors::program::running;
-use crate::mirrors::{images, in_brief, known, require_folder};
+use crate::mirrors::setup::votes;
+use crate::mirrors::{images, in_brief, known, refused, require_folder};
 
 /// Whether the state directory's record leaves it possible that the program runs. `None`: no command has run yet.
 fn may_be_running(program: Option<&ProgramState>) -> bool {
@@ -166,12 +167,15 @@ impl FolderKeeper {
         is_first: bool,
         is_in_doubt: &mut bool,
     ) -> Result<(), Failure> {
-        if *is_in_doubt {
-            cx.with_zone(demand_newest)?;
-            *is_in_doubt = false;
-        }
         let state = cx.newest_state();
         let source = known(&state, self.id)?;
+        if *is_in_doubt {
+            cx.with_zone(demand_newest)?;
+            if source.has_images() && !is_first {
+                self.require_mirrors(cx, source)?;
+            }
+            *is_in_doubt = false;
+        }
         let lock = || self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id));
         if !source.has_images() {
             // Many programs would create a missing folder, and start with no data.
@@ -181,14 +185,36 @@ impl FolderKeeper {
             return Ok(lock()?.go_live()?);
         }
         let mut trees = lock()?;
-        if let Some(folder) = trees.standby_folder().map(ToOwned::to_owned) {
-            trees.require_present()?;
-            standby::activate(images::here(cx, &state), source, &folder, settings.as_stored)?;
-            trees.go_live()?;
+        let folder = self.folder();
+        let has_moved_here = source.mirrors.moves.last().is_some_and(|last| last.to == self.me());
+        match trees.standby_folder() {
+            Some(own) if has_moved_here && own == folder => {
+                trees.require_present()?;
+                standby::activate(images::here(cx, &state), source, &folder, settings.as_stored)?;
+                trees.go_live()?;
+            }
+            // Another node has removed this mirror, and the source has come here by hand since.
+            Some(_) => trees.forget()?,
+            None => {}
         }
         // A new mirror is no reason to start a machine that its owner has left off.
         if !is_first {
             standby::start(images::here(cx, &state), source)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if this is the only voting node, and a mirror's node is silent. That node may have continued the zone alone
+    /// and taken over, and need not share a target with this one.
+    fn require_mirrors(&self, cx: &OpContext, source: &Source) -> Result<(), Failure> {
+        let mut others = source.mirrors.folders.keys().filter(|node| source.mirror_on(**node).is_some());
+        if votes(cx)? == 1
+            && let Some(silent) = others.find(|node| !self.node.answers(&[**node]))
+        {
+            return Err(refused(t!(
+                "it was not started, because {} does not respond and may have taken over. If it has not, start it manually",
+                cx.state().label(*silent)
+            )));
         }
         Ok(())
     }

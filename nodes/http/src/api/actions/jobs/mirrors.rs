@@ -88,7 +88,7 @@ pub fn rejoin(to: Option<&str>, apply: bool) -> Result<JobWork, Problem> {
         let lists: Vec<PathSample> = if apply {
             vec![watched(job, |watch| mirrors::rejoin(cx, job.source.id, to.as_deref(), watch))?.1.put_aside]
         } else {
-            let found = watched(job, |watch| mirrors::divergence(cx, job.source.id, watch))?;
+            let found = watched(job, |watch| mirrors::divergence(cx, job.source.id, to.as_deref(), watch))?;
             vec![found.both, found.here]
         };
         let names = lists.iter().flat_map(|list| &list.first).take(LINES_MAX).map(|path| show_path(path)).collect();
