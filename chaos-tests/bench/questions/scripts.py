@@ -35,6 +35,22 @@ def machine(bench: Bench) -> Iterator[Row]:
     yield Row(f"time with {large} GiB", seconds[large], "s", f"{small} GiB", seconds[small], 2)
 
 
+def standby(bench: Bench) -> Iterator[Row]:
+    """A standby disk
+
+    1 % of a disk of 8 GiB of noise changes, in writes of 4 to 64 KiB. The mirror is on a real disk and not in the page cache, and its target is a
+    server on the same cores. All traffic counts as fetched. A takeover is timed once, until QEMU runs, with the wait for the silent node.
+    """
+    gib = bench.scaled(8)
+    script = (TOP / "chaos-tests/system/standby.sh", bench.program, "/dev/null", "update", "takeover")
+    said = run("env", f"TMPDIR={bench.disk}", f"GIB={gib}", f"ROUNDS={bench.rounds}", *script)
+    ms, fetched = numbers("zoneward: # ms, # bytes fetched", said)
+    yield Row("fetched", fetched / 1e6, "MB", "changed", numbers("changed: # bytes", said)[0] / 1e6, 1.3)
+    yield Row("update", ms / 1000, "s", "`rsync --inplace --no-whole-file`", numbers("rsync: # ms", said)[0] / 1000, 0.2)
+    small, large = (numbers(f"{size}: # ms", said)[0] / 1000 for size in ("64M", f"{gib}G"))
+    yield Row(f"takeover with {gib} GiB", large, "s", "64 MiB", small, 1.3)
+
+
 def bucket(bench: Bench) -> Iterator[Row]:
     """A bucket as a source
 
