@@ -377,7 +377,7 @@ a_primary_that_was_only_cut_off_is_fenced_when_it_hears_of_the_takeover() {
 }
 
 a_primary_with_the_only_vote_waits_for_its_standby_after_a_boot() {
-    has_libvirt=1
+    export has_libvirt=1
     two_nodes
     on attic
     noise 2M >content
