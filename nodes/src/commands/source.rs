@@ -66,7 +66,10 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
                     "it has no --command, so it can only be backed up with: zoneward backup {} --stdin",
                     zoneward_ops::i18n::next_commands::path(&change.source.path)
                 ),
-                false => t!("source {} added; zoneward backup includes it from now on", change.source.id),
+                false => t!(
+                    "source {} added; zoneward backup includes it from now on",
+                    source_name(zone.state(), change.source.id)
+                ),
             })
         }
         SourceCommand::Set { path, settings } => {
@@ -91,7 +94,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             if source.continuous && before.is_some_and(|old| old.continuous && old != source) {
                 out.say("recovery points use the new settings immediately, after a short gap in recording");
             }
-            Some(t!("updated source {}; the next backup uses the new settings", source.id))
+            Some(t!("updated source {}; the next backup uses the new settings", source_name(state, source.id)))
         }
         SourceCommand::Allow { source } => Some(consent::allow(g, out, &mut zone, &source)?),
         SourceCommand::Disallow { path } => Some(consent::disallow(g, &mut zone, &path)?),

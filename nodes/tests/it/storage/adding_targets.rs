@@ -124,3 +124,13 @@ fn no_target_is_made_on_a_disk_that_fstab_names_and_that_is_not_mounted() {
     let mounted = run("mount -t tmpfs none usb", &["target", "add", "usb/backup"]);
     assert!(mounted.status.success(), "{}", text(&mounted));
 }
+
+#[test]
+fn a_target_that_gets_no_copy_of_the_existing_data_is_not_said_to_be_complete() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target"]);
+    b.write("src/letter", "letter");
+    b.expect(0, &["backup", "src"]);
+    assert!(!b.expect(0, &["target", "add", "second"]).contains("--copies"));
+    b.says(0, &["target", "add", "third"], "--copies 3");
+}

@@ -107,6 +107,8 @@ a_bucket_as_a_network_drive() {
     mounts mnt vfs-cache-mode '--vfs-write-back 1h'
     mkdir mnt/letters mnt/empty; echo hello >mnt/letters/bo.txt
     # The file is saved and not sent when rclone dies, and the key is renewed before the next mount.
+    # FUSE tells rclone of the closed file only after `close` has returned.
+    till grep -rq '"Dirty": true' cache/rclone/vfsMeta
     kill -9 $!
     fusermount3 -uz mnt
     follow sources/recipes.md --renew

@@ -56,7 +56,7 @@ pub fn by_file(
         if let Some(lead) = lead {
             out.say(lead);
         }
-        out.head([right(&word("backup"), 6), left(&word("changed"), 19), right(&word("size"), 10)].join("  "));
+        out.head([right(&word("checkpoint"), 10), left(&word("changed"), 19), right(&word("size"), 10)].join("  "));
     }
     let newest = chosen.last().map(|(_, seq)| *seq);
     for Row { seq, item: HistoryItem { name, meta, .. } } in rows.values() {
@@ -67,7 +67,7 @@ pub fn by_file(
             _ if is_deleted => format!("  ({})", listed("deleted since")),
             _ => String::new(),
         };
-        let place = right(&seq.map_or_else(|| word("moment"), |seq| seq.to_string()), 6);
+        let place = right(&seq.map_or_else(|| word("moment"), |seq| seq.to_string()), 10);
         let changed = changed_at(meta.mtime.secs);
         out.answer(format!("{place}  {changed}  {}  {}{gone}", right(&size, 10), show_path(name)));
     }
