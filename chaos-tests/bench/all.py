@@ -37,7 +37,7 @@ from questions.age import age
 from questions.bench import TOP, Bench, Row
 from questions.hard_disk import hard_disk
 from questions.mirror import mirror
-from questions.peers import peers
+from questions.peers import peers, stored
 from questions.postgres import postgres
 from questions.scripts import bucket, days, machine, photos, standby
 from questions.size import size
@@ -45,7 +45,7 @@ from questions.small_nas import small_nas
 from questions.ways import line, ways
 
 Question = Callable[[Bench], Iterator[Row]]
-QUESTIONS: list[Question] = [peers, ways, machine, postgres, mirror, standby, bucket, days, line, photos, small_nas, age, size, hard_disk]
+QUESTIONS: list[Question] = [peers, stored, ways, machine, postgres, mirror, standby, bucket, days, line, photos, small_nas, age, size, hard_disk]
 PEERS = ["restic version", "borg -V", "bupstash version", "pgbackrest version", "virtnbdbackup -V", "rsync -V", "rclone version", "psql -V"]
 HEAD = """# Benchmarks
 

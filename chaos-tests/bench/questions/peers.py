@@ -66,3 +66,54 @@ def peers(bench: Bench) -> Iterator[Row]:
             ours, *others = [(bench.median(f"{name} {step} {tool}"), tool) for tool in TOOLS]
             for rank, (seconds, tool) in enumerate(sorted(others)[: None if name == "tree" else 1]):
                 yield Row(f"`{name}`, {step}", ours[0], "s", tool, seconds, None if rank else goal)
+
+
+def edit_files(folder: Path, dice: random.Random) -> None:
+    files = sorted(file for file in folder.rglob("*") if file.is_file())
+    for file in dice.sample(files, max(len(files) // 100, 1)):
+        with file.open("ab") as out:
+            out.write(dice.randbytes(40).hex().encode() + b"\n")
+
+
+def patch_image(folder: Path, dice: random.Random) -> None:
+    with (folder / "disk.img").open("r+b") as file:
+        blocks = file.seek(0, os.SEEK_END) // 4096
+        left = blocks // 100
+        while left > 0:
+            count = dice.randint(1, 16)
+            file.seek(dice.randrange(blocks - count) * 4096)
+            left -= file.write(dice.randbytes(count * 4096)) // 4096
+
+
+def stored_mib(store: Path) -> float:
+    """Without the file with which Zoneward reserves space on a disk."""
+    return sum(file.stat().st_size for file in store.rglob("*") if file.is_file() and file.name != "zoneward-reserve") / MIB
+
+
+def stored(bench: Bench) -> Iterator[Row]:
+    """Stored bytes
+
+    The sets are those above. Each night, 1 % of the files of `tree` get another line, and 1 % of `image` is overwritten with noise, in
+    writes of 4 to 64 KiB. A night is the mean of five. Zoneward's bytes include the parity that it adds on a sole target. The goal is
+    set against the other tool that stores least.
+    """
+    nights = 5
+    for name, make, change in ("tree", tree, edit_files), ("image", image, patch_image):
+        source = make(bench.ram / name, bench.scaled(500, least=8))
+        sizes: dict[str, list[float]] = {tool: [] for tool in TOOLS}
+        for night in range(nights + 1):
+            if night:
+                change(source, random.Random(night))
+            for tool, (init, backup, _) in TOOLS.items():
+                work = bench.ram / "work" / tool
+                work.mkdir(parents=True, exist_ok=True)
+                for script in [backup] if night else [init, backup]:
+                    run("env", "-C", work, "sh", "-ec", SETTINGS + script, bench.program, source, str(night))
+                sizes[tool].append(stored_mib(work / "store"))
+        shutil.rmtree(bench.ram / "work")
+        shutil.rmtree(source)
+        first = [(series[0], tool) for tool, series in sizes.items()]
+        nightly = [((series[-1] - series[0]) / nights, tool) for tool, series in sizes.items()]
+        for step, goal, (ours, *others) in ("first backup", None, first), ("a night", 0.5, nightly):
+            least, tool = min(others)
+            yield Row(f"`{name}`, {step}", ours[0], "MiB", tool, least, goal)
