@@ -173,7 +173,7 @@ impl BackupSummary {
     /// Like [`tell`](Self::tell), for a command that has a JSON document of its own.
     pub fn report_with(&self, out: Out, state: &State, seconds: f64, document: &serde_json::Value) -> i32 {
         for s in &self.sources {
-            s.tell(out);
+            s.tell(out, self.dry_run);
         }
         for f in &self.failed {
             out.warn(f);
@@ -284,18 +284,19 @@ impl SourceSummary {
         Self { id, name: path.clone(), path, stats, warnings, left_out: Vec::new(), own, restricted }
     }
 
-    fn tell(&self, out: Out) {
+    fn tell(&self, out: Out, is_dry_run: bool) {
         let s = &self.stats;
-        out.say(t!(
-            "{}: {}, {}; {} new, {} changed, {} deleted; {} of new content",
+        let counts = t!(
+            "{}: {}, {}; {} new, {} changed, {} deleted",
             self.name,
             plural(s.files, "file", "files"),
             bytes(s.bytes),
             count(s.new_files),
             count(s.changed_files),
-            count(s.removed),
-            bytes(s.new_bytes)
-        ));
+            count(s.removed)
+        );
+        // A dry run reads no content, so it cannot tell how much of it is new.
+        out.say(if is_dry_run { counts } else { t!("{counts}; {} of new content", bytes(s.new_bytes)) });
         let left_out = [(s.sockets, "sockets"), (s.excluded, "excluded")];
         let left_out: Vec<Text> =
             left_out.iter().filter(|(n, _)| *n > 0).map(|(n, what)| t!("{} {what:t}", count(*n))).collect();

@@ -62,7 +62,7 @@ fn in_grace(state: &State) -> Vec<CheckpointId> {
 }
 
 /// The checkpoints and the versions that can still be undeleted.
-fn all_in_grace(state: &State) -> Selection {
+pub fn all_in_grace(state: &State) -> Selection {
     let all = state.versions_where(|_| true).into_values().flatten();
     let marked = all.filter(|version| version.task.forgotten.is_some_and(|mark| !mark.is_over(state)));
     Selection { checkpoints: in_grace(state), versions: marked.map(|version| version.reference()).collect() }

@@ -21,7 +21,7 @@ use zoneward_sectors::ids::Digest;
 
 use super::owner::{OwnerKeyPrompt, available_keys, owner_word};
 use super::tags::{check_tags, unused_tag_warnings};
-use super::{advance_trusted_time, all_in_grace, numbers, previous_policy};
+use super::{SET_STANDARD, advance_trusted_time, all_in_grace, numbers, previous_policy};
 use crate::errors::{Failure, table};
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::text::units::{show_path, span};
@@ -155,7 +155,7 @@ pub(super) fn check_rules(rules: &RetentionPolicy) -> Result<(), Failure> {
     }
     if !rules.keep_something() {
         return Err(Failure::new(table::BAD_FORGET_RULES, "this retention policy would keep nothing")
-            .help("zoneward retention set --keep-daily 7 --keep-weekly 5 --keep-monthly 12")
+            .help(SET_STANDARD)
             .at("/rules", "a retention policy that keeps nothing would forget all checkpoints; null keeps all"));
     }
     Ok(())

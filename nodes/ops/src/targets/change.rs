@@ -299,15 +299,17 @@ pub fn remove(
         // Some copies are not made elsewhere yet.
         return change(cx, target, TargetChange { seen, evacuating: Some(true), ..TargetChange::default() });
     }
+    let advice = match state.targets.len() {
+        1 => t!("add another target first: zoneward target add URL, then zoneward target evacuate {name}"),
+        _ => t!("zoneward target evacuate {name} copies the data elsewhere first; --lose-copies abandons this data"),
+    };
     let only = (state.only_on(target).len() + archived) as u64;
     if only > 0 && !may_lose {
         return Err(Failure::new(
             table::TARGET_HAS_ONLY_COPY,
             t!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
-        .help(t!(
-            "zoneward target evacuate {name} copies the data elsewhere first; --lose-copies abandons this data"
-        )));
+        .help(advice));
     }
     if let Some(journal) = state.journals_only_on(target).next()
         && !may_lose
@@ -320,9 +322,7 @@ pub fn remove(
         .why(
             "a running daemon copies them elsewhere once you evacuate the target, and so does a backup of their source",
         )
-        .help(t!(
-            "zoneward target evacuate {name} copies the data elsewhere first; --lose-copies abandons this data"
-        )));
+        .help(advice));
     }
     match cx.propose_if(seen, Command::RemoveTarget { target, lose: may_lose }) {
         // The zone refuses to lose its last target. REST passes that refusal on, so its fault stays.

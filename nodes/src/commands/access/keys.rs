@@ -104,7 +104,7 @@ fn same_words(g: &GlobalArgs, out: Out, kit: Option<&Path>) -> Result<i32, Failu
     refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     let bytes = fsx::read_limited(&path, OWNER_KEY.len_max).map_err(|e| keys::unusable(Text::of(&e)))?;
     let file = g.passphrase_file.as_deref();
-    let typed = passphrase::get(file, VARIABLE, &t!("24 words of the recovery kit"))?;
+    let typed = passphrase::get_words(file, VARIABLE, &t!("24 words of the recovery kit"))?;
     let words = Words::parse(&typed).map_err(|e| {
         let f = Failure::new(table::WRONG_PASSPHRASE, "this needs the 24 words of the recovery kit")
             .why(Text::of(&e))

@@ -16,14 +16,16 @@ use zoneward_backup::repack::awaited_copies::{waiting_message, waits_as_planned}
 use zoneward_backup::repack::plan::unfinished;
 use zoneward_backup::repack::{PrunePreview, outlook, was_last_prune_refused};
 use zoneward_backup::retention::unkept;
+use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::commands::owner_approval::OwnerAction;
+use zoneward_model::records::State;
 use zoneward_model::retention::redundancy::awaited_targets;
 use zoneward_ops::access::keys::UnlockedKeys;
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::i18n::retention_holds::{hold_text, way_on};
-use zoneward_ops::retention::{owner_word, prune};
+use zoneward_ops::retention::{all_in_grace, owner_word, prune};
 use zoneward_ops::text::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
@@ -66,6 +68,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     }
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
+    tell_grace(out, zone.state());
     if !seen.blocked_by.is_empty() {
         let names = zone.state().target_names(&seen.blocked_by).join(", ");
         let len = bytes(seen.blocked_bytes);
@@ -309,6 +312,18 @@ fn tell(out: Out, seen: &PrunePreview, max_waste: u8) {
     }
     if seen.merged > 0 {
         out.say(t!("{} of them are only merged, because many small sectors slow down restores", seen.merged));
+    }
+}
+
+/// Names what is forgotten and cannot be freed yet.
+fn tell_grace(out: Out, state: &State) {
+    let waiting = all_in_grace(state);
+    let say = |what: Text| out.say(t!("still in the grace period: {what}. A later prune frees that data"));
+    if !waiting.checkpoints.is_empty() {
+        say(plural(waiting.checkpoints.len() as u64, "forgotten checkpoint", "forgotten checkpoints"));
+    }
+    if !waiting.versions.is_empty() {
+        say(plural(waiting.versions.len() as u64, "forgotten version", "forgotten versions"));
     }
 }
 

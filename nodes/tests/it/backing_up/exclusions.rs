@@ -63,6 +63,7 @@ fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
     for part in ["cache excludes 3 entries, 4.88 KiB", "*.tmp excludes 1 entry, 3 B: a.tmp", "*.old matches nothing"] {
         assert!(told.contains(part), "{part}: {told}");
     }
+    assert!(!told.contains("of new content"), "a dry run reads no content: {told}");
     assert!(b.json(&["source", "ls"])["sources"].as_array().unwrap().is_empty(), "a try changes nothing");
 }
 

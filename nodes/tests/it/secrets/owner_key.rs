@@ -154,6 +154,8 @@ fn the_kit_is_printed_again_with_the_same_words() {
         let args = ["key", "show-recovery", "--same-words", "--kit", "kit.html"];
         b.command(&args).env("ZONEWARD_PASSPHRASE", secret).output().unwrap()
     };
+    let unasked = b.command(&["key", "show-recovery", "--same-words"]).env_remove("ZONEWARD_PASSPHRASE").output();
+    assert!(String::from_utf8_lossy(&unasked.unwrap().stderr).contains("the 24 recovery words are required"));
     assert_eq!(again(PASSPHRASE).status.code(), Some(12));
     assert_eq!(again("zoo ".repeat(23).as_str()).status.code(), Some(12));
     assert!(!b.path("kit.html").exists());

@@ -142,6 +142,14 @@ fn status_asks_for_a_prune_until_it_is_made() {
 }
 
 #[test]
+fn a_prune_names_what_is_still_in_its_grace_period() {
+    let b = with_nights(2);
+    assert!(!b.expect(0, &["prune"]).contains("grace period"));
+    b.expect(0, &["forget", "1", "--apply"]);
+    b.says_all(0, &["prune"], &["nothing to free", "still in the grace period: 1 forgotten checkpoint"]);
+}
+
+#[test]
 fn no_prune_is_due_while_all_data_is_still_needed() {
     let b = with_nights(0);
     for n in 1..=3 {

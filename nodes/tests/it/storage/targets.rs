@@ -106,9 +106,10 @@ fn a_target_with_the_only_copy_cannot_be_removed() {
     b.write("src/a", b"a");
     b.init();
     b.expect(0, &["backup", "src", "--copies", "1"]);
-    b.says(4, &["target", "remove", "first"], "ZW-1326");
+    let alone = b.says_all(4, &["target", "remove", "first"], &["ZW-1326", "zoneward target add"]);
+    assert!(!alone.contains("--lose-copies"), "{alone}");
     b.expect(0, &["target", "add", "two", "--name", "second"]);
-    b.says(4, &["target", "remove", "first"], "ZW-1326");
+    b.says_all(4, &["target", "remove", "first"], &["ZW-1326", "--lose-copies"]);
     b.expect(0, &["target", "remove", "second"]);
     b.says(4, &["target", "remove", "first", "--lose-copies"], "ZW-1327");
     b.expect(0, &["check", "--read-data"]);
