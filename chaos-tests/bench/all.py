@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures all, and writes docs/dev/benchmarks.md. It takes about two hours on two slow cores, as root on an idle machine.
+"""Measures all, and writes docs/dev/benchmarks.md. It takes about 70 minutes on two slow cores, as root on an idle machine.
 
     chaos-tests/bench/all.py target/dist/zoneward --before LAST_RELEASE
     chaos-tests/bench/all.py target/debug/zoneward --scale 0.01 --rounds 1 --only age size
