@@ -96,7 +96,7 @@ def age(bench: Bench) -> Iterator[Row]:
 
     A zone with 1,000 real backups stands beside one with 100. Each has 20 sources of ten small files, and no rules. A backup reads four
     sources, and one file has changed. What it sends is the average over the later half of the backups. Memory is the peak, and a daemon's
-    costs are added to the command's. The idle daemon is measured once, from 90 s after its last work. A typed command
+    costs are added to the command's. The idle daemon is measured once, from 90 s after its last work. A command
     loads the whole state. So the bytes that are read have no goal, and short commands miss their goal for CPU time.
     """
     few = bench.scaled(100, least=3)
@@ -118,4 +118,4 @@ def age(bench: Bench) -> Iterator[Row]:
     yield Row("sent by a backup", old.sent_kib, "KiB", beside, young.sent_kib, 3)
     for step, costs in old.costs.items():
         yield from compared(step, costs, young.costs[step], beside, goal=2, bytes_goal=None)
-    yield Row("the size of the home", old.home_mib, "MiB", beside, young.home_mib)
+    yield Row("the size of the state directory", old.home_mib, "MiB", beside, young.home_mib)

@@ -131,7 +131,8 @@ def model_seconds(bench: Bench, tool: Tool, files: Files) -> dict[str, float]:
 def hard_disk(bench: Bench) -> Iterator[Row]:
     """A spinning disk
 
-    These are no measured times. Source, targets and home each lie on ext4 over a device that counts. A seek of over 1 MiB and a flush
+    These times are calculated. The source, each target and the state directory are on ext4 over a device that counts.
+    A seek of over 1 MiB and a flush
     count 10 ms, bytes count at 150 MB/s, and the busiest disk decides. Each step runs once, with a cold cache, on 3,000 small files of
     about 32 KiB, or 4 large ones of about 48 MiB. Twelve nights change 3 % of the small files each, or 100 blocks of one large file. The
     prune may leave no waste, so it rewrites a whole sector for one changed file. The goal is set against the better of restic and

@@ -52,7 +52,7 @@ def mirror(bench: Bench) -> Iterator[Row]:
     """A mirror's update
 
     Ten of 200,000 files in 2,000 folders change, and a daemon follows the backup. CPU time is that of the mirror's daemon, and of all processes of a
-    local `rsync -a --delete`. The backup is typed, so it scans all files; one by a schedule does not.
+    local `rsync -a --delete`. It is a manual backup, so it scans all files; a scheduled one does not.
     Some updates compare all files.
     """
     few = bench.scaled(20_000, least=100)

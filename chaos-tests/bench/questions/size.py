@@ -17,8 +17,8 @@ from .costs import Cost, Target, compared, cost_of, cost_so_far
 PER_FOLDER = 100
 #: The backup that finds 16 layers of a catalog merges them.
 NIGHTS = 17
-SMALL_JOBS = ["one file's restore", "the same after a fire", "one folder in the mount"]
-WHOLE_JOBS = ["a typed backup of one changed file", "`check`"]
+SMALL_JOBS = ["one file's restore", "the same after a recovery", "one folder in the mount"]
+WHOLE_JOBS = ["a manual backup of one changed file", "`check`"]
 
 
 class SizedZone:
@@ -41,7 +41,7 @@ class SizedZone:
         self.sent_kib = []
         for number in random.Random(1).sample(range(count), NIGHTS):
             self.file(number).write_text(f"{number} has changed\n")
-            self.costs["a typed backup of one changed file"].append(cost_of(self.nas, "backup"))
+            self.costs["a manual backup of one changed file"].append(cost_of(self.nas, "backup"))
             self.sent_kib.append(self.target.new_bytes() / 1024)
 
     def file(self, number: int) -> Path:
@@ -79,7 +79,7 @@ class SizedZone:
 
     def measure(self) -> None:
         self.costs["one file's restore"].append(self.restore_one(self.nas))
-        self.costs["the same after a fire"].append(self.restore_after_fire())
+        self.costs["the same after a recovery"].append(self.restore_after_fire())
         self.costs["one folder in the mount"].append(self.list_in_mount())
         self.costs["`check`"].append(cost_of(self.nas, "check"))
 
@@ -88,8 +88,8 @@ def size(bench: Bench) -> Iterator[Row]:
     """A large zone
 
     A zone with 300,000 tiny files stands beside one with 30,000. A folder has 100 files, and on each of 17 nights one file changes.
-    Memory is the peak. After the fire, `recover --state-only` has made a new home, so all that the restore needs comes from the target.
-    Jobs that seek in the catalog have a goal. A typed backup scans all files and `check` reads all lists, so those have none.
+    Memory is the peak. After `recover --state-only`, the state directory is new, so the restore fetches everything from the target.
+    Jobs that read only part of the catalog have a goal. A manual backup scans all files and `check` reads every file list, so they have none.
     """
     few = bench.scaled(30_000, least=PER_FOLDER)
     small = SizedZone(bench, few)

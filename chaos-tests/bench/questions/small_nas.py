@@ -19,8 +19,8 @@ def small_nas(bench: Bench) -> Iterator[Row]:
     """A small NAS
 
     One of three devices has a million files, a continuous folder and PostgreSQL with 130 MiB. Its daemon, commands and page cache share
-    one core and a control group of 512 MiB; the database's server is outside. Home and target lie on a real disk. It backs up twice,
-    prunes, and restores all three sources, which are compared. The figures are peaks of resident memory.
+    one core and a control group of 512 MiB; the database's server is outside. The state directory and the target are on a real disk.
+    It backs up twice, prunes, and restores all three sources, which are compared. The figures are peaks of resident memory.
     """
     source = bench.ram / "files"
     create_files(source, bench.scaled(1_000_000), 1000, distinct=True)
