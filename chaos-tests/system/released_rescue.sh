@@ -1,5 +1,5 @@
 #!/bin/bash
-# released_rescue.sh PROGRAM COMMIT PACKED: the rescue script of the previous release restores a new zone. That release
+# released_rescue.sh PROGRAM COMMIT PACKED: the rescue script of a release restores a new zone. That release
 # itself, packed with xz, refuses the zone.
 set -euo pipefail
 program=$(realpath "$1") packed=$(realpath "$3")

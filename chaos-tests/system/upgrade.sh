@@ -47,7 +47,7 @@ state_of() { curl -sf --unix-socket "home$1/zoneward.sock" 'http://node/local/st
 # ends_equal NODE…
 ends_equal() {
   local node
-  for node; do soon has_level "$node" 6; done
+  for node; do soon has_level "$node" 7; done
   for node; do has_the_setting "$node"; done
   back_up 3 laptop 'after the upgrade'
   soon has_text 1 laptop 'after the upgrade'
@@ -176,7 +176,7 @@ case $3 in
     down KILL 1 2
     on 3 zone recover-quorum --confirm home
     up 3
-    soon has_level 3 6
+    soon has_level 3 7
     has_text 3 papers missed
     back_up 3 laptop 'after the upgrade'
     on 3 check --read-data

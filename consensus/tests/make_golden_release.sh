@@ -103,6 +103,23 @@ z pause 1h
 z resume
 z schedule limit --window 18:00-23:00 --download 100MiB
 z retention set --keep-last 20 --owner
+
+# Feature level 6.
+mkdir "$work/notes"
+change notes first
+change notes secret
+z source add "$work/notes" --exclude-larger-than 1MiB
+z retention set --source "$work/notes" --keep-last 5
+for n in 1 2 3; do change notes "$n"; z backup "$work/notes"; done
+seq=$(on 1 --json checkpoints | jq '[.checkpoints[].seq] | max - 1')
+z forget "$seq" --source "$work/notes" --apply --owner
+z undelete "$seq" --source "$work/notes"
+mv "$work/notes" "$work/moved"
+z source move "$work/notes" "$work/moved"
+rm "$work/moved/secret"
+z erase "$work/moved/secret" --apply --now --with-owner-key
+z prune --unreferenced --apply
+z backup "$work/moved"
 down 2 TERM
 down 1 TERM
 mkdir -p "$out"

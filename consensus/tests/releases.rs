@@ -62,11 +62,13 @@ fn stored_and_replayed(release: &str) -> (State, State) {
 }
 
 #[test]
-fn the_log_of_the_previous_release_gives_the_records_of_that_release() {
-    let (stored, replayed) = stored_and_replayed("0.5.0");
-    let (want, got) = (serde_json::to_value(&stored).unwrap(), serde_json::to_value(&replayed).unwrap());
-    for (table, records) in want.as_object().unwrap() {
-        assert_eq!(&got[table], records, "{table}");
+fn a_log_from_level_5_on_gives_the_records_of_its_release() {
+    for release in ["0.5.0", "0.6.0"] {
+        let (stored, replayed) = stored_and_replayed(release);
+        let (want, got) = (serde_json::to_value(&stored).unwrap(), serde_json::to_value(&replayed).unwrap());
+        for (table, records) in want.as_object().unwrap() {
+            assert_eq!(&got[table], records, "{release}: {table}");
+        }
     }
 }
 

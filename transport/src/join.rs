@@ -38,7 +38,7 @@ use crate::wire::{CallRetry, CallStatus, LinkFrameError, VERSION, VERSION_MIN};
 const ASK: [u8; 4] = *b"zwjh";
 /// The highest version in a hello. Each has the messages of version 1, and names the feature level that the node
 /// speaks.
-const ASK_VERSION: u16 = 6;
+const ASK_VERSION: u16 = 7;
 const ASK_LEN: usize = 8;
 const PROVE: [u8; 4] = *b"zwjp";
 const PROVE_LEN: usize = 88;

@@ -43,7 +43,7 @@ use crate::sources::consistency::ReadOptions;
 use crate::sources::mirrors;
 use crate::sources::target_choice::TargetChoice;
 pub use entry::{CommandEntry, DecodeError};
-pub use level::{LEVEL, PREVIOUS_LEVEL};
+pub use level::{BASE_LEVEL, LEVEL, PREVIOUS_LEVEL};
 
 /// One change of the zone, with the ids and times that its proposer chose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

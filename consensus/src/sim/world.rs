@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
 use zoneward_model::records::State;
 
 use super::device::{Device, START_MS};
@@ -102,9 +103,8 @@ impl World {
             first.propose(1000, &command).await.unwrap();
         }
         first.propose(1000, &zone::add_node(1)).await.unwrap();
-        if self.old_nodes().is_empty() {
-            first.propose(1000, &first.view().upgrade(zoneward_model::commands::LEVEL)).await.unwrap();
-        }
+        let level = if self.old_nodes().is_empty() { LEVEL } else { PREVIOUS_LEVEL };
+        first.propose(1000, &first.view().upgrade(level)).await.unwrap();
         for id in 2..=size {
             self.start(id).await;
             first.propose(1000, &zone::add_node(id)).await.unwrap();

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use zoneward_base::fsx;
 use zoneward_base::ids::hex;
 use zoneward_base::message::Text;
-use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::commands::{BASE_LEVEL, LEVEL};
 use zoneward_model::limits::{CHUNK_LEN_MAX, SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
 use zoneward_model::membership::roster::{follows, keeps_history};
 use zoneward_model::planted::{Bug, planted};
@@ -33,10 +33,10 @@ struct Begin {
     last_time_ms: u64,
 }
 
-/// True if these first bytes of a snapshot show a feature level below the previous one.
+/// True if these first bytes of a snapshot show a feature level that needs a migration.
 pub fn is_old(beginning: &[u8]) -> bool {
     let line = beginning.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    serde_json::from_slice::<Begin>(line).is_ok_and(|begin| begin.format < u64::from(PREVIOUS_LEVEL))
+    serde_json::from_slice::<Begin>(line).is_ok_and(|begin| begin.format < u64::from(BASE_LEVEL))
 }
 
 /// The last line of a snapshot.

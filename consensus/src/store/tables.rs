@@ -309,7 +309,7 @@ impl StoreBatch {
         for (key, value) in rows {
             if key == "zone" {
                 let zone = value.as_deref().and_then(|json| serde_json::from_slice::<serde_json::Value>(json).ok());
-                needs_new_schema = zone.is_some_and(|zone| zone["feature_level"].as_u64() == Some(SCHEMA));
+                needs_new_schema = zone.is_some_and(|zone| zone["feature_level"].as_u64() >= Some(SCHEMA));
             }
             let old = match value {
                 Some(value) => {

@@ -24,7 +24,7 @@ use zoneward_consensus::raft::UpgradeObstacle;
 use zoneward_consensus::store::transfer::StateReceiver;
 use zoneward_model::RefusalCode;
 use zoneward_model::commands::idempotency::took_effect;
-use zoneward_model::commands::{Command, LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::commands::{BASE_LEVEL, Command, LEVEL};
 use zoneward_model::limits::EXPORT_LEN_MAX;
 use zoneward_model::records::State;
 use zoneward_ops::health::status::NodeStatus;
@@ -115,7 +115,7 @@ impl DaemonAnswer {
             // From 0.5.0 on, every state comes with a ticket.
             Self::Bytes(_) => Err(ClientError::Outdated),
             // Only a daemon of an earlier release sends a state that is not migrated.
-            Self::State(received) if received.state.feature_level() < PREVIOUS_LEVEL => Err(ClientError::Outdated),
+            Self::State(received) if received.state.feature_level() < BASE_LEVEL => Err(ClientError::Outdated),
             Self::State(received) => Ok(Some(received.state.clone())),
         }
     }

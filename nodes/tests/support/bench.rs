@@ -34,9 +34,9 @@ impl Bench {
         b
     }
 
-    /// Its zone stays at the feature level of the previous release, until `switch` is cleared.
-    pub fn at_previous_level() -> Self {
-        Self { switch: Some(("ZONEWARD_TEST_LEVEL", "5")), ..Self::new() }
+    /// Its zone stays at this feature level, until `switch` is cleared.
+    pub fn at_level(level: &'static str) -> Self {
+        Self { switch: Some(("ZONEWARD_TEST_LEVEL", level)), ..Self::new() }
     }
 
     /// Its backups record no forms of files, like those of releases before 0.5.0, until `switch` is cleared.

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::message::Text;
-use zoneward_model::commands::LEVEL;
 use zoneward_model::limits::{USER_SOURCES_MAX, USERS_MAX};
 use zoneward_model::records::policy::Schedule;
 use zoneward_model::records::users::{Rights, User};
@@ -267,8 +266,8 @@ fn place_one(
     if let Some(why) = in_the_way(state, node, &place) {
         said.clashes.push(t!("{}: {why}", show_path(was)));
     }
-    if offered.source.has_filters_or_negation() && state.feature_level() < LEVEL {
-        said.clashes.push(t!("{}: its exclude rules need feature level {LEVEL}", show_path(was)));
+    if offered.source.has_filters_or_negation() && state.feature_level() < 6 {
+        said.clashes.push(t!("{}: its exclude rules need feature level 6", show_path(was)));
     }
     if let Err(e) = Excludes::with_negation(&offered.source.excludes) {
         said.clashes.push(t!("{}: one of its exclude patterns is invalid: {e}", show_path(was)));

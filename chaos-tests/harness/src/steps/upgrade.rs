@@ -33,7 +33,7 @@ pub const KINDS: &[Kind] = &[
         ..Kind::action("raise-level", raise_level, "`zone upgrade`, until the zone has this feature level")
     },
     Kind {
-        with: &["6"],
+        with: &["7"],
         claims: true,
         ..Kind::action("level-rises", level_rises, "the zone reaches this feature level by itself")
     },

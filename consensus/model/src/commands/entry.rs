@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
 use zoneward_base::message::{Text, in_english, in_full, messages};
 
-use super::{Command, LEVEL, PREVIOUS_LEVEL};
+use super::{BASE_LEVEL, Command, LEVEL};
 use crate::limits::COMMAND_LEN_MAX;
 use crate::records::State;
 
@@ -36,10 +36,10 @@ pub enum DecodeError {
 }
 
 impl State {
-    /// Serializes something that any node of the zone may read. Its messages are written in full once no node runs the
-    /// previous release, which reads only their English.
+    /// Serializes something that any node of the zone may read. Its messages are written in full from level 6 on,
+    /// because release 0.5.0 reads only their English.
     pub fn for_all_nodes<T>(&self, write: impl FnOnce() -> T) -> T {
-        if self.feature_level() > PREVIOUS_LEVEL { in_full(write) } else { in_english(write) }
+        if self.feature_level() > BASE_LEVEL { in_full(write) } else { in_english(write) }
     }
 }
 
@@ -82,21 +82,21 @@ mod tests {
         for command in samples::story().into_iter().chain(more) {
             let bytes = serde_json::to_vec(&CommandEntry::new(5, samples::node(), &command).unwrap()).unwrap();
             let entry: CommandEntry = serde_json::from_slice(&bytes).unwrap();
-            let level = if matches!(command, Command::Upgrade { .. }) { LEVEL } else { PREVIOUS_LEVEL };
+            let level = if matches!(command, Command::Upgrade { .. }) { LEVEL } else { BASE_LEVEL };
             assert_eq!((entry.level, entry.time_ms, entry.node), (level, 5, samples::node()));
             assert_eq!(entry.command().unwrap(), command);
         }
     }
 
     #[test]
-    fn a_message_is_stored_in_full_only_if_no_node_of_the_previous_release_reads_it() {
+    fn a_message_is_stored_in_full_from_level_6_on() {
         let mut state = samples::state_after(&samples::begin());
         let command = Command::SetMaintenance { reason: Some(t!("a rollback to checkpoint {}", 7)) };
-        for level in [PREVIOUS_LEVEL, LEVEL] {
+        for level in [BASE_LEVEL, LEVEL] {
             state.zone.as_mut().unwrap().feature_level = level;
             let entry = CommandEntry::for_zone(&state, 1, samples::node(), &command).unwrap();
             let body: serde_json::Value = serde_json::from_str(entry.body.get()).unwrap();
-            assert_eq!(body["reason"].is_string(), level == PREVIOUS_LEVEL, "{body}");
+            assert_eq!(body["reason"].is_string(), level == BASE_LEVEL, "{body}");
             assert_eq!(entry.command().unwrap(), command);
         }
     }

@@ -1,7 +1,7 @@
-//! Nodes of different releases share one log, and none may apply a command that it does not fully understand.
+//! Feature levels, and the one that each command needs.
 //!
-//! So each entry carries the feature level that its command needs: that of the previous release, unless the command is
-//! new.
+//! Nodes of different releases share one log, and none may apply a command that it does not fully understand. So each
+//! entry carries the level that introduced its command.
 
 use super::Command;
 use crate::planted::{Bug, planted};
@@ -9,9 +9,11 @@ use crate::records::State;
 use crate::sources::mirrors::MirrorChange;
 
 /// The highest feature level this release supports. Each entry carries the level that its command needs.
-pub const LEVEL: u32 = 6;
-/// The level of the release before. A zone stays there until all its nodes are updated. Lower ones are migrated.
-pub const PREVIOUS_LEVEL: u32 = 5;
+pub const LEVEL: u32 = 7;
+/// The level of the release before. A zone stays there until all its nodes are updated.
+pub const PREVIOUS_LEVEL: u32 = 6;
+/// The level at which a log begins. It rises from there by commands. A state below it is migrated.
+pub const BASE_LEVEL: u32 = 5;
 
 impl State {
     /// The command that raises the zone to `level`. It is refused if another node joins first.
@@ -31,15 +33,15 @@ impl Command {
             | Self::SetSourceRetention { .. }
             | Self::SeparateHistories {}
             | Self::Erase { .. }
-            | Self::RenameSource { .. } => LEVEL,
-            Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => LEVEL,
-            Self::PutSource { source } if !source.filters.is_empty() => LEVEL,
-            Self::Mirror { change: MirrorChange::Report { report }, .. } if report.obstacle.is_some() => LEVEL,
-            Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => LEVEL,
-            Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => PREVIOUS_LEVEL,
-            Self::Upgrade { level, .. } => PREVIOUS_LEVEL.max(*level),
+            | Self::RenameSource { .. } => 6,
+            Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => 6,
+            Self::PutSource { source } if !source.filters.is_empty() => 6,
+            Self::Mirror { change: MirrorChange::Report { report }, .. } if report.obstacle.is_some() => 6,
+            Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => 6,
+            Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => BASE_LEVEL,
+            Self::Upgrade { level, .. } => BASE_LEVEL.max(*level),
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
-            _ => PREVIOUS_LEVEL,
+            _ => BASE_LEVEL,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Converts a state that an earlier release stored below [`PREVIOUS_LEVEL`].
+//! Converts a state that an earlier release stored below [`BASE_LEVEL`].
 //!
 //! Every state that is read from a store or a document passes through here, so no other code meets a lower level. The
 //! records of all releases have the same shape: later releases only added optional fields. So the conversion sets the
@@ -13,14 +13,14 @@ pub mod text_fields;
 use std::collections::BTreeSet;
 
 use crate::commands::apply::{StateChange, parallel};
-use crate::commands::{Command, CommandEntry, PREVIOUS_LEVEL};
+use crate::commands::{BASE_LEVEL, Command, CommandEntry};
 use crate::records::{NodeId, State};
 
 /// The feature level of the first release.
 pub const OLDEST_LEVEL: u32 = 1;
 
 impl State {
-    /// True if this node's store is below [`PREVIOUS_LEVEL`] in a zone of several nodes. This state is then a converted
+    /// True if this node's store is below [`BASE_LEVEL`] in a zone of several nodes. This state is then a converted
     /// copy in memory, and nothing can change it until `zone upgrade`.
     pub fn awaits_upgrade(&self) -> bool {
         self.zone.as_ref().is_some_and(|zone| zone.awaits_upgrade)
@@ -28,12 +28,12 @@ impl State {
 }
 
 pub fn is_old(state: &State) -> bool {
-    state.zone.as_ref().is_some_and(|zone| zone.feature_level < PREVIOUS_LEVEL)
+    state.zone.as_ref().is_some_and(|zone| zone.feature_level < BASE_LEVEL)
 }
 
 /// True for the entry with which an earlier release created its zone. The log after it was applied by older rules.
 pub fn begins_old_log(entry: &CommandEntry) -> bool {
-    entry.level < PREVIOUS_LEVEL && matches!(entry.command(), Ok(Command::CreateZone { .. }))
+    entry.level < BASE_LEVEL && matches!(entry.command(), Ok(Command::CreateZone { .. }))
 }
 
 /// Converts a state if it is old.
@@ -47,7 +47,7 @@ pub(crate) fn migrate(state: &mut State) {
 /// The first step. A store applies the rest of its log after it, because those entries expect serial checkpoints.
 pub fn raise_level(state: &mut State) {
     if let Some(zone) = &mut state.zone {
-        zone.feature_level = zone.feature_level.max(PREVIOUS_LEVEL);
+        zone.feature_level = zone.feature_level.max(BASE_LEVEL);
     }
 }
 

@@ -390,6 +390,6 @@ impl State {
 
     /// The level that a program needs to understand the records.
     pub fn feature_level(&self) -> u32 {
-        self.zone.as_ref().map_or(crate::commands::PREVIOUS_LEVEL, |z| z.feature_level)
+        self.zone.as_ref().map_or(crate::commands::BASE_LEVEL, |z| z.feature_level)
     }
 }

@@ -13,19 +13,7 @@ use crate::sim::net::n;
 fn is_new(command: &Command) -> bool {
     match command {
         Command::Upgrade { level, .. } => *level > PREVIOUS_LEVEL,
-        Command::ConfirmRetention { confirmed, .. } => !confirmed.sources.is_empty(),
-        Command::Rebase { chains, .. } => chains.iter().any(|chain| chain.erased.is_some()),
-        _ => [
-            "revert_prune",
-            "unreferenced",
-            "forget_versions",
-            "remember_versions",
-            "set_source_retention",
-            "separate_histories",
-            "erase",
-            "rename_source",
-        ]
-        .contains(&command.kind()),
+        _ => false,
     }
 }
 

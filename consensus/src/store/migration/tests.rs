@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_model::commands::{Command, CommandEntry, PREVIOUS_LEVEL};
+use zoneward_model::commands::{BASE_LEVEL, Command, CommandEntry};
 use zoneward_model::samples as s;
 
 use super::*;
@@ -50,13 +50,13 @@ fn an_old_store_of_one_node_is_converted_in_memory_until_its_first_write() {
     let disk = Trial::of(killed(&[s::node()]));
     let before = stored(&disk);
     let mut store = Store::open_on(disk.clone()).unwrap();
-    assert_eq!((store.state().feature_level(), name(&store)), (PREVIOUS_LEVEL, "logged"));
+    assert_eq!((store.state().feature_level(), name(&store)), (BASE_LEVEL, "logged"));
     assert!(store.state().is_parallel() && !store.state().awaits_upgrade());
     assert_eq!(stored(&disk), before);
 
     store.propose(0, s::node(), rename("new")).unwrap();
     let (level, head) = stored(&disk);
-    assert_eq!(level, PREVIOUS_LEVEL);
+    assert_eq!(level, BASE_LEVEL);
     assert!(head.purged > before.1.last, "a node that joins must not get the old log");
     assert_eq!(Store::open_on(Trial::of(disk.disk().live.clone())).unwrap().state(), store.state());
 }
@@ -85,7 +85,7 @@ fn a_migration_that_is_interrupted_at_any_call_loses_nothing() {
             break;
         }
     }
-    assert_eq!(levels, BTreeSet::from([1, PREVIOUS_LEVEL]));
+    assert_eq!(levels, BTreeSet::from([1, BASE_LEVEL]));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn an_old_document_is_converted_when_it_is_read() {
     let mut json = Vec::new();
     zoneward_model::records::export::export_state(&state, &mut json).unwrap();
     let read = zoneward_model::records::export::import_state(&json).unwrap();
-    assert_eq!((read.feature_level(), read.is_parallel()), (PREVIOUS_LEVEL, true));
+    assert_eq!((read.feature_level(), read.is_parallel()), (BASE_LEVEL, true));
     assert_eq!(read.complete(), state.complete());
 }
 

@@ -28,7 +28,7 @@ pub(super) fn check_settings(state: &State, source: &Source, auto_s: Option<u32>
     if !source.has_images() {
         return Ok(());
     }
-    require_level(state)?;
+    require_level(state, 6)?;
     if auto_s.is_none_or(|seconds| seconds == 0) {
         return Ok(());
     }

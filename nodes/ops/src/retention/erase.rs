@@ -96,7 +96,7 @@ fn paths_of(zone: &Zone, text: &Path) -> Result<Vec<ErasedPath>, Failure> {
 /// Finds what erasing these typed paths means, and changes nothing. It reads all catalogs.
 pub fn plan(zone: &Zone, typed_paths: &[PathBuf]) -> Result<ErasurePlan, Failure> {
     let state = zone.state();
-    require_level(state)?;
+    require_level(state, 6)?;
     let mut paths = BTreeSet::new();
     let mut names = Vec::new();
     for text in typed_paths {

@@ -202,7 +202,7 @@ fn refuse_newest(state: &State, selection: &Selection) -> Result<(), Failure> {
             )));
         }
     }
-    if selection.versions.is_empty() { Ok(()) } else { require_level(state) }
+    if selection.versions.is_empty() { Ok(()) } else { require_level(state, 6) }
 }
 
 /// Whether forgetting would change a checkpoint. With `now`, it ends the grace period of one that is forgotten already.
@@ -275,7 +275,7 @@ pub fn forget(cx: &OpContext, request: ForgetRequest<'_>) -> Result<OpOutcome<()
 
 /// Lets the retention policy forget the versions that stay only since the zone's upgrade, from now on.
 pub fn separate_histories(cx: &OpContext) -> Result<OpOutcome<()>, Failure> {
-    require_level(&cx.state())?;
+    require_level(&cx.state(), 6)?;
     cx.propose(Command::SeparateHistories {})?;
     Ok(OpOutcome::new(()))
 }

@@ -30,7 +30,7 @@ pub fn set_of_source(cx: &OpContext, request: SetSourceRetention<'_>) -> Result<
     let SetSourceRetention { source, retention, owner, available } = request;
     let state = cx.state();
     state.source_ever(source).ok_or_else(|| no_source(&source.to_string()))?;
-    require_level(&state)?;
+    require_level(&state, 6)?;
     let mut warnings: Vec<Text> = Vec::new();
     if let SourceRetention::Rules(rules) = &retention {
         check_rules(rules)?;

@@ -35,7 +35,7 @@ pub struct TargetReport {
 
 /// Reports the unknown files of each target. With `apply`, it also marks and releases them.
 pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<Vec<TargetReport>>, Failure> {
-    require_level(&cx.state())?;
+    require_level(&cx.state(), 6)?;
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;
     let present = present_nodes(cx)?;

@@ -265,7 +265,7 @@ impl SourcePut<'_> {
             erased::exclude(&cx.state(), &mut source);
         }
         if source.has_filters_or_negation() {
-            require_level(&cx.state())?;
+            require_level(&cx.state(), 6)?;
         }
         workload::check(&cx.state(), &source)?;
         remote::complete(cx, before.as_ref(), &mut source, self.settings)?;

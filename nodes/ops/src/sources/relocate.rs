@@ -71,7 +71,7 @@ impl MoveFolder {
 /// Gives each source at or below a folder its new path. Returns those sources.
 pub fn move_folder(cx: &OpContext, request: &MoveFolder) -> Result<OpOutcome<Vec<SourceId>>, Failure> {
     let state = cx.state();
-    require_level(&state)?;
+    require_level(&state, 6)?;
     if [&request.from, &request.to].iter().any(|path| !path.starts_with(b"/") || path.len() == 1) {
         let why = "both paths must be absolute paths of folders, other than /";
         return Err(Failure::new(table::CHANGE_REFUSED, "only a folder source can be moved").why(why).at("/path", why));

@@ -38,12 +38,12 @@ pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     Ok(OpOutcome::with_warnings(cx.state().feature_level(), Vec::new()))
 }
 
-/// Refuses a change that nodes of the previous release could not apply.
-pub(crate) fn require_level(state: &State) -> Result<(), Failure> {
-    if state.feature_level() >= LEVEL {
+/// Refuses a change that needs a higher feature level than the zone has.
+pub(crate) fn require_level(state: &State, level: u32) -> Result<(), Failure> {
+    if state.feature_level() >= level {
         return Ok(());
     }
-    let failure = Failure::new(table::CHANGE_REFUSED, t!("this needs feature level {LEVEL}"));
+    let failure = Failure::new(table::CHANGE_REFUSED, t!("this needs feature level {level}"));
     Err(as_conflict(failure)
         .help("the zone reaches that level once all nodes run this release. zoneward status lists those that do not"))
 }

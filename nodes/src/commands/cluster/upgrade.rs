@@ -1,4 +1,4 @@
-//! `zone upgrade`: converts the state of several nodes that an earlier release left below the previous feature level.
+//! `zone upgrade`: converts the state of several nodes that an earlier release left below feature level 5.
 //! In any other zone it only does at once what would happen by itself.
 
 use std::time::{Duration, Instant};

@@ -31,7 +31,7 @@ restores_old_checkpoints() {
 
 has_the_setting() { on "$1" retention show | grep -w 7654; }
 
-has_newest_level() { on "$1" --json up --check | jq -e '.feature_level == 6'; }
+has_newest_level() { on "$1" --json up --check | jq -e '.feature_level == 7'; }
 
 # Recovers the zone on a new node, which gets the number 9.
 recover() {

@@ -118,7 +118,7 @@ fn negated_patterns_keep_their_order_and_follow_a_moved_source() {
 
 #[test]
 fn invalid_filters_and_those_that_would_be_ignored_are_refused() {
-    let mut b = Bench::at_previous_level();
+    let mut b = Bench::at_level("5");
     b.init();
     b.write("src/f", "f");
     for option in FILTERS.chunks(2).chain([&["--exclude", "!f"][..]]) {

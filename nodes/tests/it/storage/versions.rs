@@ -120,7 +120,7 @@ fn a_removed_source_keeps_only_its_own_versions() {
 
 #[test]
 fn an_upgrade_deletes_no_version_until_the_user_confirms() {
-    let mut b = Bench::at_previous_level();
+    let mut b = Bench::at_level("5");
     with_removed_source(&b);
     let refused = b.run(&["forget", "2", "--source", "src", "--apply"]);
     assert!(text(&refused).contains("feature level 6"), "{}", text(&refused));

@@ -40,7 +40,7 @@ pub fn create(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         sector_max_log2: *sector_max_log2,
         zstd_level: *zstd_level,
         // Earlier releases began at level 1. No replica applies their entry (`migrate::begins_old_log`).
-        feature_level: crate::commands::PREVIOUS_LEVEL,
+        feature_level: crate::commands::BASE_LEVEL,
         awaits_upgrade: false,
         secret_epoch: *secret_epoch,
         secret_check: None,

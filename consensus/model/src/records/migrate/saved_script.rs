@@ -8,13 +8,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::commands::PREVIOUS_LEVEL;
+use crate::commands::BASE_LEVEL;
 use crate::records::{Source, SourceId, State};
 
-/// The sources that need the empty pattern. At the previous level there are none, because 0.5.0 can recover such a
+/// The sources that need the empty pattern. At level 5 there are none, because 0.5.0 can recover such a
 /// zone, and would keep the pattern.
 pub(crate) fn sources_to_mark(state: &State) -> BTreeSet<SourceId> {
-    if state.feature_level() <= PREVIOUS_LEVEL {
+    if state.feature_level() <= BASE_LEVEL {
         return BTreeSet::new();
     }
     let tasks = state.checkpoints.values().flat_map(|checkpoint| &checkpoint.tasks);

@@ -241,7 +241,7 @@ fn a_prune_frees_a_target_that_a_source_no_longer_needs() {
 
 /// A node of release 0.5.0 has stored a prune whose sector is on the first of these targets alone.
 fn just_after_an_early_prune() -> (Bench, &'static str, &'static str) {
-    let b = zone(Bench::at_previous_level(), &["a", "b"], &[]);
+    let b = zone(Bench::at_level("5"), &["a", "b"], &[]);
     add_waste(&b);
     let (first, second) = interrupted_prune(&b);
     b.expect(3, &PRUNE);

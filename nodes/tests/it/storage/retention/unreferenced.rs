@@ -236,7 +236,7 @@ fn a_file_that_cannot_be_read_is_kept() {
 
 #[test]
 fn a_zone_below_level_6_is_told_to_upgrade() {
-    let mut b = Bench::at_previous_level();
+    let mut b = Bench::at_level("5");
     b.expect(0, &["init", "--target", "a"]);
     b.says(4, &APPLY, "once all nodes run this release");
     b.switch = None;

@@ -32,7 +32,7 @@ pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> Ap
         change.state.policy.keeps_whole_checkpoints = true;
         change.rows.insert(StateRow::Policy);
     }
-    if level > crate::commands::PREVIOUS_LEVEL {
+    if level > crate::commands::BASE_LEVEL {
         crate::commands::apply::parallel::switch_on(change);
     }
     Ok(())
