@@ -273,6 +273,9 @@ pub enum Command {
         copies_wanted: u8,
         #[serde(default, skip_serializing_if = "TargetChoice::is_empty")]
         targets: TargetChoice,
+        /// The assigned targets of its sources. Needs level 7.
+        #[serde(default, skip_serializing_if = "TargetChoice::is_empty")]
+        assigned: TargetChoice,
         min_priority: i32,
         /// The zone deletes the sector's keys once all copies are made.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -132,6 +132,7 @@ pub fn open_sector(s: u8, c: u8, system: bool, copies_wanted: u8) -> Command {
         system,
         copies_wanted,
         targets: Default::default(),
+        assigned: Default::default(),
         min_priority: 0,
         write_only: false,
         form: None,

@@ -335,6 +335,7 @@ pub fn open_sector(sector: SectorId, checkpoint: CheckpointId, system: bool, cop
         system,
         copies_wanted: copies,
         targets: Default::default(),
+        assigned: Default::default(),
         min_priority,
         write_only: false,
         form: None,

@@ -12,6 +12,7 @@ pub mod folder;
 pub mod place;
 pub mod probe;
 pub mod restorable;
+pub mod upload;
 
 use zoneward_base::message::Text;
 use zoneward_model::limits::NAME_LEN_MAX;

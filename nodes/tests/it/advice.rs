@@ -242,6 +242,7 @@ const LEFT_OUT: [(&str, &str); 18] = [
     ),
     ("`gate.rs` has the daemons that these need, and types their advice", "transfers-paused work-held"),
     ("it needs weeks or years to pass", "deleting-waits state-large handovers-many token-expires source-unscheduled"),
+    ("`every_target.rs` has the targets that these need", "third-copies-announced third-copies-lack-space"),
     ("`mirrors/ruin.rs` types its command", "takeover-waits"),
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
     ("`standby.sh` has the machine that this needs", "mirror-cannot-start"),

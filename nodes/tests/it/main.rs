@@ -61,6 +61,7 @@ mod storage {
     pub(crate) mod copies;
     pub(crate) mod damage;
     pub(crate) mod erase;
+    pub(crate) mod every_target;
     pub(crate) mod forget;
     pub(crate) mod heads;
     pub(crate) mod locked_bucket;

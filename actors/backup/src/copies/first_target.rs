@@ -40,11 +40,21 @@ pub(crate) fn first_target_but(
     refused: &BTreeSet<TargetId>,
     class_log2: u8,
 ) -> Result<TargetId, ZoneError> {
+    first_target_for(zone, &TargetChoice::new(), refused, class_log2)
+}
+
+/// Like [`first_target_but`], for sources that have `assigned` targets.
+pub(crate) fn first_target_for(
+    zone: &Zone,
+    assigned: &TargetChoice,
+    refused: &BTreeSet<TargetId>,
+    class_log2: u8,
+) -> Result<TargetId, ZoneError> {
     let usable = zone
         .targets()
         .iter()
         .filter(|(id, target)| takes_first_copy(zone, **id, target.as_ref(), class_log2) && !refused.contains(id));
-    match usable.max_by_key(|(id, target)| rank(zone, **id, target.as_ref())) {
+    match usable.max_by_key(|(id, target)| rank(zone, **id, target.as_ref(), assigned)) {
         Some((id, _)) => Ok(*id),
         None => Err(ZoneError::NoTarget(why_none(zone))),
     }
@@ -56,15 +66,15 @@ fn takes_first_copy(zone: &Zone, id: TargetId, target: &dyn Target, class_log2: 
     !known.paused && can.ordered_write && can.max_class_log2 >= class_log2
 }
 
-/// The greatest wins: a target that is still present, then the nearest, then the one with most space, in steps of 16
-/// GiB.
-fn rank(zone: &Zone, id: TargetId, target: &dyn Target) -> (bool, Reverse<TargetDistance>, u64, Reverse<TargetId>) {
+/// The greatest wins: a target that is still present, then an assigned one, then the nearest, then the one with most
+/// space, in steps of 16 GiB.
+fn rank(zone: &Zone, id: TargetId, target: &dyn Target, assigned: &TargetChoice) -> impl Ord + use<> {
     let free = target.capabilities().free_bytes;
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());
     // A disk that reports no free space figure has gone since it was opened.
     let is_there = free.is_some() || !is_disk;
     let distance = TargetDistance::to(target, zone.state(), zone.node());
-    (is_there, Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(id))
+    (is_there, zone.state().is_assigned(assigned, id), Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(id))
 }
 
 fn why_none(zone: &Zone) -> Text {

@@ -88,6 +88,17 @@ pub(crate) fn reported(zone: &Zone) -> TargetCapacities {
     reported
 }
 
+/// True if the target of a copy has space for it now.
+pub(crate) fn has_space(state: &State, takes: &TargetCapacities, work: &Work) -> bool {
+    let Work::Copy { sector, target } = *work else { return true };
+    // A prune frees more than it writes, so its copies may use the reserve.
+    let checkpoint = state.sectors.get(&sector).and_then(|sector| state.checkpoints.get(&sector.checkpoint));
+    if checkpoint.is_some_and(|checkpoint| checkpoint.is_running() && checkpoint.is_prune()) {
+        return fits(state, takes, work);
+    }
+    content(state, work).is_none() || takes.has_space(state, target, [sector])
+}
+
 pub(crate) fn fits(state: &State, takes: &TargetCapacities, work: &Work) -> bool {
     content(state, work).is_none_or(|(target, len)| takes.fits(target, len))
 }

@@ -83,6 +83,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         system: true,
         copies_wanted: copies,
         targets: Default::default(),
+        assigned: Default::default(),
         min_priority: SYSTEM_PRIORITY,
         write_only: false,
         form: Some(member.form()),

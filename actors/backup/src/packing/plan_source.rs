@@ -278,11 +278,7 @@ pub(crate) fn plan_source(
         }
     }
     tell(PackEvent::Scanned(&path, &survey.scanned.counts));
-    let group = SectorGroup {
-        copies: zone.state().copies_wanted(&source),
-        write_only: source.write_only,
-        targets: source.targets.clone(),
-    };
+    let group = SectorGroup::of(zone.state(), &source);
     let files_before = files_of(zone.state(), source.id);
     Ok(PlannedSource {
         begun_ms,

@@ -13,7 +13,7 @@ use std::time::Instant;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::planning::size_classes::plan_sectors;
-use zoneward_model::records::LayerPart;
+use zoneward_model::records::{LayerPart, Source, State};
 use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::format::encryption::stored_id;
@@ -29,7 +29,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
 use zoneward_zone::util::clock::now_ms;
 
-use crate::copies::first_target::{first_target_but, unchosen};
+use crate::copies::first_target::{first_target_for, unchosen};
 use crate::copies::hashing;
 use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
 use crate::packing::sector_time::SectorTime;
@@ -46,15 +46,33 @@ pub struct SectorGroup {
     pub copies: u8,
     pub write_only: bool,
     pub targets: TargetChoice,
+    pub assigned: TargetChoice,
 }
 
 impl SectorGroup {
+    /// For content that has one copy on any target.
+    pub fn single() -> Self {
+        Self { copies: 1, write_only: false, targets: TargetChoice::new(), assigned: TargetChoice::new() }
+    }
+
+    pub fn of(state: &State, source: &Source) -> Self {
+        Self {
+            copies: state.copies_wanted(source),
+            write_only: source.write_only,
+            targets: source.targets.clone(),
+            assigned: state.assigned_to(source.id),
+        }
+    }
+
     /// The sectors that this group must not deduplicate against: those with fewer copies, other targets or other
     /// readers, and those that the zone may delete before it learns of an offline backup.
     pub fn apart(&self, zone: &Zone) -> HashSet<u32> {
         let unheld = zoneward_model::planning::offline_backup::unheld(zone.state());
         let other = zone.state().sectors_placed(|it| {
-            it.copies_wanted < self.copies || it.write_only != self.write_only || it.targets != self.targets
+            // One shared chunk would make all of that sector go to this group's targets too.
+            let stays_elsewhere = !it.assigned.is_empty() && !self.assigned.is_subset(&it.assigned);
+            let has_other_settings = it.write_only != self.write_only || it.targets != self.targets;
+            it.copies_wanted < self.copies || has_other_settings || stays_elsewhere
         });
         other.union(&unheld).map(|id| zone.table().number(*id)).collect()
     }
@@ -121,7 +139,7 @@ impl<'a> SectorProvider<'a> {
         min_priority: i32,
     ) -> Result<Self, ZoneError> {
         let refused = unchosen(zone, &group.targets);
-        let target = first_target_but(zone, &refused, 0)?;
+        let target = first_target_for(zone, &group.assigned, &refused, 0)?;
         Ok(Self {
             zone,
             checkpoint,
@@ -193,7 +211,8 @@ impl<'a> SectorProvider<'a> {
                     self.zone.propose(Command::AbandonSector { sector })?;
                     self.refused.insert(self.target);
                     // The first reason is the most useful.
-                    self.target = first_target_but(self.zone, &self.refused, class_log2).map_err(|_| e)?;
+                    self.target =
+                        first_target_for(self.zone, &self.group.assigned, &self.refused, class_log2).map_err(|_| e)?;
                 }
                 done => return done,
             }
@@ -209,6 +228,7 @@ impl<'a> SectorProvider<'a> {
             system: false,
             copies_wanted: self.group.copies,
             targets: self.group.targets.clone(),
+            assigned: self.group.assigned.clone(),
             min_priority: self.min_priority,
             write_only: self.group.write_only,
             form: None,

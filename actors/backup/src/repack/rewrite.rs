@@ -323,11 +323,8 @@ impl Rewriter<'_> {
             }
             let copies = copies_of(&view.state, run);
             let (group, priority) = match view.state.source_ever(run.source) {
-                Some(source) => (
-                    SectorGroup { copies, write_only: source.write_only, targets: source.targets.clone() },
-                    source.priority,
-                ),
-                None => (SectorGroup { copies, write_only: false, targets: Default::default() }, 0),
+                Some(source) => (SectorGroup { copies, ..SectorGroup::of(&view.state, source) }, source.priority),
+                None => (SectorGroup { copies, ..SectorGroup::single() }, 0),
             };
             groups.entry(Reverse(group)).or_default().push(PendingRun { run: run.clone(), layer, priority });
         }

@@ -49,7 +49,12 @@ fn len_limit(state: &State) -> u64 {
 }
 
 fn group_of(s: &RawSector) -> SectorGroup {
-    SectorGroup { copies: s.copies_wanted, write_only: s.write_only, targets: s.targets.clone() }
+    SectorGroup {
+        copies: s.copies_wanted,
+        write_only: s.write_only,
+        targets: s.targets.clone(),
+        assigned: s.assigned.clone(),
+    }
 }
 
 /// The data sectors that were written small, by their group and their checkpoint.
@@ -166,6 +171,7 @@ mod tests {
             min_priority: 0,
             copies_wanted,
             targets: Default::default(),
+            assigned: Default::default(),
             created_ms: n,
             staged: Default::default(),
             lease: None,

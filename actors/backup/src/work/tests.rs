@@ -197,13 +197,7 @@ fn cached_catalog_parts_of_a_failed_backup_do_not_stay() {
     let count = || fs::read_dir(&catalogs).unwrap().count();
     let sealed = count();
     let part = PlacedPart { source, layer, part: 0, offset: 0, length: 1, entries: 1, refs: Default::default() };
-    let mut provider = SectorProvider::new(
-        &mut zone,
-        checkpoint,
-        SectorGroup { copies: 1, write_only: false, targets: <_>::default() },
-        0,
-    )
-    .unwrap();
+    let mut provider = SectorProvider::new(&mut zone, checkpoint, SectorGroup::single(), 0).unwrap();
     provider.cache_part(&part, b"x").unwrap();
     assert_eq!(count(), sealed + 1);
     provider.abandon();

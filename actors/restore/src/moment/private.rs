@@ -149,6 +149,7 @@ impl SectorSupply for PrivateState<'_> {
             min_priority: 0,
             copies_wanted: 1,
             targets: Default::default(),
+            assigned: Default::default(),
             created_ms: now_ms(),
             staged: Default::default(),
             lease: None,

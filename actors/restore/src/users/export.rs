@@ -485,12 +485,7 @@ fn pack(
         ContentMove { sectors: &opener, leaves: &all, overlaps: None, foreign: Some(zone.keys().fingerprint_key()) };
     let keys = work.keys().clone();
     let table = work.table().clone();
-    let mut provider = SectorProvider::new(
-        work,
-        checkpoint,
-        SectorGroup { copies: 1, write_only: false, targets: Default::default() },
-        priority,
-    )?;
+    let mut provider = SectorProvider::new(work, checkpoint, SectorGroup::single(), priority)?;
     let packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider);
     let mut packer = packer.map_err(ZoneError::from)?;
     let mut bytes_after: u64 = todo.iter().map(|source| source.bytes).sum();

@@ -291,8 +291,8 @@ fn place_one(
     if lowered.priority != source.priority {
         said.fewer.push(t!("{}: priority changes from {} to {}", show_path(was), source.priority, lowered.priority));
     }
-    let wanted = state.copies_wanted(&source);
-    let gets = state.copies_wanted(&lowered);
+    let wanted = source.copies_configured();
+    let gets = lowered.copies_configured();
     if wanted != gets {
         said.fewer.push(t!("{}: the number of copies changes from {wanted} to {gets}", show_path(was)));
     }

@@ -56,7 +56,7 @@ impl LocalAuthority {
     pub fn new(store: Store, node: NodeId) -> Self {
         let raised = feature_level::rise_alone(store.state(), node).map(|rise| {
             let mut state = store.state().clone();
-            apply(&mut state, store.state().revision, 0, node, &rise);
+            apply(&mut state, store.state().revision, now_ms(), node, &rise);
             Arc::new(state)
         });
         let redated = Redated::of(raised.as_deref().unwrap_or(store.state()), node);

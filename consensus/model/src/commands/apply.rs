@@ -15,6 +15,7 @@ pub(crate) mod merges;
 mod nodes;
 mod offline_import;
 pub(crate) mod parallel;
+mod placement;
 mod policy;
 pub(crate) mod retention;
 mod secrets;
@@ -212,6 +213,15 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     if change.state.zone.is_none() && !matches!(command, Command::CreateZone { .. }) {
         return Err(Refusal::NoZone);
     }
+    let before = placement::Before::of(change.state, command);
+    execute(change, command)?;
+    if let Some(before) = before {
+        placement::update(change, &before);
+    }
+    Ok(())
+}
+
+fn execute(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     match command {
         Command::CreateZone { .. } => zone::create(change, command),
         Command::SetZone { name, sector_min_log2, zstd_level } => {

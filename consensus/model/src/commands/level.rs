@@ -38,6 +38,7 @@ impl Command {
             Self::PutSource { source } if !source.filters.is_empty() => 6,
             Self::Mirror { change: MirrorChange::Report { report }, .. } if report.obstacle.is_some() => 6,
             Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => 6,
+            Self::OpenSector { assigned, .. } if !assigned.is_empty() => 7,
             Self::Upgrade { .. } if planted(Bug::NewCommandAtOldLevel) => BASE_LEVEL,
             Self::Upgrade { level, .. } => BASE_LEVEL.max(*level),
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

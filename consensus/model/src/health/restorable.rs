@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
 
-use crate::planning::plan::{TargetCapacities, stored_len};
+use crate::planning::plan::TargetCapacities;
 use crate::planning::rotation::WholeBackupFinder;
 use crate::records::{Checkpoint, Head, State, TargetRecord, Task};
 
@@ -46,8 +46,7 @@ impl RestorableBackups {
                 }
                 continue;
             }
-            let has_space = awaited.iter().all(|sector| takes.fits(target, stored_len(state, *sector)));
-            if !has_space {
+            if !takes.has_space(state, target, awaited) {
                 shown.is_full = true;
             }
             let whole_seq = match within.newest(task.source, checkpoint.seq) {
@@ -83,7 +82,7 @@ pub(crate) fn with_compactions(state: &State, checkpoint: &Checkpoint, task: &Ta
 }
 
 /// True if a target is still to get a sector that it lacks. A copy that it has lost is damage, and no backlog.
-fn awaits(state: &State, target: TargetId, sector: SectorId) -> bool {
+pub(crate) fn awaits(state: &State, target: TargetId, sector: SectorId) -> bool {
     let Some(record) = state.sectors.get(&sector) else { return false };
     let stored = Vec::from_iter(state.copies.of(sector).filter(|c| c.is_stored()));
     if stored.is_empty() || !state.stays_on(sector, target) || state.has_lost(target, sector) {
@@ -93,7 +92,7 @@ fn awaits(state: &State, target: TargetId, sector: SectorId) -> bool {
     let is_short = state.count_places(staying.clone()) < usize::from(record.copies_wanted);
     let is_swapped = |id: TargetId| state.targets.get(&id).is_some_and(TargetRecord::is_swapped);
     let stands_in = is_swapped(target) && staying.clone().any(is_swapped);
-    if stands_in {
+    if stands_in || state.is_owed(&record.assigned, target, &Vec::from_iter(staying.clone())) {
         return true;
     }
     is_short && staying.all(|other| state.is_further_place(target, other))

@@ -90,7 +90,8 @@ pub(crate) enum SharedPlace {
     Device,
 }
 
-/// A guess that is good enough to order targets. The ratings do not rely on it.
+/// A guess that is good enough to order targets. The ratings do not rely on it. `apply` assigns
+/// targets by it, so changing an answer needs a new feature level.
 pub(crate) fn shared(state: &State, a: &TargetRecord, b: &TargetRecord) -> SharedPlace {
     if is_declared_off_site(a) || is_declared_off_site(b) || house_of(state, a) != house_of(state, b) {
         return SharedPlace::Nothing;
@@ -107,6 +108,11 @@ pub(crate) fn shared(state: &State, a: &TargetRecord, b: &TargetRecord) -> Share
     } else {
         SharedPlace::Nothing
     }
+}
+
+/// True if a target seems to be far from the nodes.
+pub(crate) fn is_off_site(target: &TargetRecord) -> bool {
+    is_declared_off_site(target) || !seems_on_site(target)
 }
 
 fn is_declared_off_site(target: &TargetRecord) -> bool {

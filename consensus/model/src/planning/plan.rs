@@ -248,16 +248,21 @@ fn copies(
         }
     }
 
-    sectors.retain(|sector| placed.count_copies(sector) < usize::from(sector.copies_wanted));
+    sectors.retain(|s| placed.count_copies(s) < usize::from(s.copies_wanted) || !s.assigned.is_empty());
     // Sectors with the fewest copies come first, then the most important ones, then the oldest.
     sectors.sort_by_cached_key(|s| (placed.count_copies(s), Reverse(s.min_priority), s.created_ms, s.id));
     let mut sharing = SharingCache::new();
     for sector in sectors {
         let mut used: Vec<TargetId> = placed.of(sector).iter().filter(|c| state.stays(c)).map(|c| c.target).collect();
+        let mut missing = Vec::new();
         for _ in placed.count_copies(sector)..usize::from(sector.copies_wanted) {
             let Some(target) = best_target(state, placed, sector, &used, &mut sharing) else { break };
-            lacking.insert(target);
             used.push(target);
+            missing.push(target);
+        }
+        missing.extend(placed.add_owed(sector, &mut used));
+        for target in missing {
+            lacking.insert(target);
             if !busy.contains(&target) {
                 planned.push((sector.id, target));
             }
@@ -281,8 +286,8 @@ type SharingCache = BTreeMap<(TargetId, TargetId), SharedPlace>;
 
 /// The target for a sector's next copy, beside those on the `used` targets.
 ///
-/// Targets that some node can use come first: a copy now is better than one that has to wait. Among them, the one that
-/// shares least with the other copies wins.
+/// Targets that some node can use come first: a copy now is better than one that has to wait. Among them, an assigned
+/// one wins, and then the one that shares least with the other copies.
 fn best_target(
     state: &State,
     placed: &PlacementView<'_>,
@@ -301,7 +306,7 @@ fn best_target(
         let most_shared = others
             .map(|other| *sharing.entry((target.id, other.id)).or_insert_with(|| shared(state, target, other)))
             .max();
-        (is_out_of_reach, most_shared)
+        (is_out_of_reach, !state.is_assigned(&sector.assigned, target.id), most_shared)
     })?;
     Some(best.id)
 }

@@ -51,6 +51,7 @@ pub struct SectorPlacement {
     pub is_content: bool,
     pub copies_wanted: u8,
     pub targets: TargetChoice,
+    pub assigned: TargetChoice,
     pub write_only: bool,
     /// The zone has the key of some copy.
     pub has_key: bool,
@@ -73,6 +74,7 @@ impl SectorPlacement {
             is_content: sector.is_sealed() && !sector.system,
             copies_wanted: sector.copies_wanted,
             targets: sector.targets.clone(),
+            assigned: sector.assigned.clone(),
             write_only: sector.write_only,
             has_key,
             stored_on,

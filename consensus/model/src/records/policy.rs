@@ -16,6 +16,7 @@ use crate::records::{CheckpointKind, Source};
 use crate::retention::previous_policy::PreviousPolicy;
 use crate::retention::retention_policy::{RetentionPolicy, SourceRetention};
 use crate::sources::names::NameMapping;
+use crate::sources::target_choice::TargetChoice;
 use crate::sources::workloads::DrillSchedule;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +43,12 @@ pub struct Policy {
     /// this, so that it deletes nothing, and the user ends it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_whole_checkpoints: bool,
+    /// The targets on which each source stays, if the zone has more targets than the source has copies.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub assigned_targets: BTreeMap<SourceId, TargetChoice>,
+    /// Set by the upgrade to feature level 7: sources with default settings keep two copies until this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub third_copies_from_ms: Option<u64>,
     /// The zone frees the space of forgotten checkpoints automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_prune: bool,
@@ -200,6 +207,8 @@ impl Default for Policy {
             retention: None,
             source_retention: BTreeMap::new(),
             keeps_whole_checkpoints: false,
+            assigned_targets: BTreeMap::new(),
+            third_copies_from_ms: None,
             auto_prune: false,
             keep_moments_s: None,
             former: PreviousPolicy::default(),

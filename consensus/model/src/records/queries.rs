@@ -38,6 +38,14 @@ pub enum NoSuchCheckpoint {
     Ambiguous(String),
 }
 
+impl Source {
+    /// The copies that its settings ask for, however many targets the zone has.
+    pub fn copies_configured(&self) -> u8 {
+        let asked_for = self.copies.unwrap_or_else(|| default_copies(self.priority));
+        crate::sources::target_choice::copies_within(&self.targets, asked_for.max(1))
+    }
+}
+
 impl Checkpoint {
     /// The time of the content. A synthetic or imported checkpoint holds the content of earlier ones.
     pub fn content_ms(&self) -> u64 {
@@ -147,8 +155,10 @@ impl State {
 
     /// Copies that a source's sectors are to have.
     pub fn copies_wanted(&self, source: &Source) -> u8 {
-        let asked_for = source.copies.unwrap_or_else(|| default_copies(source.priority));
-        crate::sources::target_choice::copies_within(&source.targets, asked_for.max(1))
+        if self.policy.third_copies_from_ms.is_none() && self.gets_third_copy(source) {
+            return crate::limits::COPIES_MAX;
+        }
+        source.copies_configured()
     }
 
     /// Targets that may get new copies.

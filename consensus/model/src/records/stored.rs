@@ -38,6 +38,9 @@ pub struct RawSector {
     pub copies_wanted: u8,
     #[serde(default, skip_serializing_if = "TargetChoice::is_empty")]
     pub targets: TargetChoice,
+    /// Each of these targets is to have a copy ([`crate::planning::assigned_targets`]).
+    #[serde(default, skip_serializing_if = "TargetChoice::is_empty")]
+    pub assigned: TargetChoice,
     pub created_ms: u64,
     /// Nodes that hold the stored bytes of one of the sector's copies, and the id of that copy.
     #[serde(default)]

@@ -144,6 +144,8 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
     if let Some(pause) = &mut policy.pause {
         pull_back(rows, StateRow::Policy, now, now, [&mut pause.from_ms, &mut pause.since_ms]);
     }
+    let notice_end_ms = now.saturating_add(crate::planning::third_copies::NOTICE_MS);
+    pull_back(rows, StateRow::Policy, notice_end_ms, notice_end_ms, policy.third_copies_from_ms.iter_mut());
     for schedule in policy.schedules.values_mut() {
         pull_back(rows, StateRow::Policy, now, now, [&mut schedule.since_ms, &mut schedule.begun_ms]);
     }

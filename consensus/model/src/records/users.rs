@@ -106,11 +106,11 @@ impl Rights {
     }
 
     /// The first setting of a source that these rights do not allow.
-    pub fn exceeded(&self, state: &State, source: &Source) -> Option<&'static str> {
+    pub fn exceeded(&self, source: &Source) -> Option<&'static str> {
         if source.priority > self.priority_max {
             return Some("the priority, for the source's user");
         }
-        if state.copies_wanted(source) > self.copies_max {
+        if source.copies_configured() > self.copies_max {
             return Some("the number of copies, for the source's user");
         }
         None

@@ -13,6 +13,7 @@ use crate::sim::net::n;
 fn is_new(command: &Command) -> bool {
     match command {
         Command::Upgrade { level, .. } => *level > PREVIOUS_LEVEL,
+        Command::OpenSector { assigned, .. } => !assigned.is_empty(),
         _ => false,
     }
 }

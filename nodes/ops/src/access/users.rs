@@ -82,8 +82,8 @@ fn allowed(state: &State, user: &User) -> Result<(), Failure> {
                     crate::i18n::next_commands::path(&state.full_name(s))
                 )));
         }
-        if user.rights.exceeded(state, s).is_some() {
-            let copies = state.copies_wanted(s);
+        if user.rights.exceeded(s).is_some() {
+            let copies = s.copies_configured();
             return Err(Failure::new(
                 table::USER_LACKS_RIGHTS,
                 t!("the settings of {path} exceed the limits of user {}", user.name),

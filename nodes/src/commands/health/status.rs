@@ -119,6 +119,8 @@ fn concerns(issues: &[HealthIssue]) -> Vec<Text> {
                 | Kind::SourceUnscheduled { .. }
                 | Kind::MountUnsaved { .. }
                 | Kind::UnrestrictedCopies { .. }
+                | Kind::ThirdCopiesAnnounced { .. }
+                | Kind::ThirdCopiesLackSpace { .. }
                 | Kind::HandoversMany { .. }
                 | Kind::TokenExpires { .. }
         ) || matches!(kind.area(), HealthIssueArea::Notices | HealthIssueArea::Store)

@@ -11,8 +11,6 @@ pub(crate) mod token;
 use std::path::Path;
 
 use zoneward_base::message::Text;
-use zoneward_model::limits::COPIES_MAX;
-use zoneward_model::records::Source;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::targets::folder::warn_of_doubts;
 use zoneward_ops::targets::place::parse_url;
@@ -50,15 +48,8 @@ pub(crate) fn add(
             Err(e) => g.out().warn(t!("{}; {:t}", e.what, targets::OLD_COPIES_WAIT)),
         }
     }
-    let state = zone.state();
-    let places = state.count_places(state.usable_targets().map(|target| target.id));
-    let lacks_copy = |source: &Source| source.targets.is_empty() && usize::from(state.copies_wanted(source)) < places;
-    if state.sources.values().any(lacks_copy) {
-        g.out().say(t!(
-            "some sources have fewer copies than there are targets, so this target cannot restore everything by \
-             itself. To store more copies: zoneward source set SOURCE --copies {}",
-            places.min(COPIES_MAX.into())
-        ));
+    for line in targets::upload::preview(zone, id) {
+        g.out().say(line);
     }
     Ok(t!("target {name} added: {url}; the next backup stores the missing copies there"))
 }

@@ -210,13 +210,13 @@ fn a_daemon_asks_for_a_prune_and_with_auto_makes_it() {
     b.restores("out", &[]);
 }
 
-fn faketime() -> String {
+pub fn faketime() -> String {
     format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH)
 }
 
 /// Runs a command as if it were so many hours ago.
 #[track_caller]
-fn hours_ago(b: &Bench, hours: u64, args: &[&str]) -> String {
+pub fn hours_ago(b: &Bench, hours: u64, args: &[&str]) -> String {
     let mut command = b.command(args);
     command.env("LD_PRELOAD", faketime()).env("FAKETIME", format!("-{hours}h"));
     exits(0, command.envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]))

@@ -80,7 +80,7 @@ impl<'a> Runner<'a> {
                     return Err(ZoneError::Interrupted);
                 }
                 let is_away = work.target().is_some_and(|target| self.away.contains(&target));
-                let fits = target_capacity::fits(zone.state(), &self.takes(zone.state()), &work);
+                let fits = target_capacity::has_space(zone.state(), &self.takes(zone.state()), &work);
                 if is_away || !fits || !is_wanted(zone, &work) {
                     continue;
                 }
@@ -93,6 +93,9 @@ impl<'a> Runner<'a> {
                     Ok(true) => {
                         plan_again = true;
                         round_len += len.unwrap_or(0);
+                        if let Some(free) = work.target().and_then(|target| self.reported.free.get_mut(&target)) {
+                            *free = free.saturating_sub(len.unwrap_or(0));
+                        }
                         if len.is_some() && copied.insert(work) {
                             idle_rounds = 0;
                         }

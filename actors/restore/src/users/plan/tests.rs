@@ -106,7 +106,7 @@ fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
     }
     assert_eq!(said.clashes, Vec::<Text>::new());
     for s in &got.sources {
-        assert_eq!(few.exceeded(&state, &s.source), None);
+        assert_eq!(few.exceeded(&s.source), None);
     }
     // More space than there is for their data is no matter of settings.
     state.users.get_mut(&UserId([1; 16])).unwrap().rights.quota_bytes = Some(1999);

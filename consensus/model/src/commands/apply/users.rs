@@ -38,7 +38,7 @@ pub fn put(change: &mut StateChange<'_>, user: &User) -> ApplyResult {
             return Err(Refusal::Exists("another user who owns this source"));
         }
         match change.state.sources.get(id) {
-            Some(source) => check_rights(change, user, source)?,
+            Some(source) => check_rights(user, source)?,
             // A user keeps a source that is no longer backed up.
             None if old.is_some_and(|old| old.sources.contains(id)) => {}
             None => return Err(Refusal::Unknown("a source")),
@@ -77,13 +77,13 @@ pub fn remove(change: &mut StateChange<'_>, id: UserId) -> ApplyResult {
 pub fn check_source(change: &StateChange<'_>, source: &Source) -> ApplyResult {
     check_unlocked(change, source.id)?;
     match change.state.user_of(source.id) {
-        Some(user) => check_rights(change, user, source),
+        Some(user) => check_rights(user, source),
         None => Ok(()),
     }
 }
 
-fn check_rights(change: &StateChange<'_>, user: &User, source: &Source) -> ApplyResult {
-    match user.rights.exceeded(change.state, source) {
+fn check_rights(user: &User, source: &Source) -> ApplyResult {
+    match user.rights.exceeded(source) {
         Some(what) => Err(Refusal::Range(what)),
         None => Ok(()),
     }

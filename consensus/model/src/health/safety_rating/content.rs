@@ -168,10 +168,12 @@ impl<'a> ZoneContent<'a> {
             if self.staying(state, sector.id).any(is_swapped) {
                 lacks = lacks.saturating_sub(further_disks).max(lacks.min(room));
             }
-            copies += lacks;
             if lacks > room {
                 short = true;
             }
+            let holders = Vec::from_iter(self.staying(state, sector.id));
+            let owed = sector.assigned.iter().filter(|target| state.is_owed(&sector.assigned, **target, &holders));
+            copies += lacks.max(owed.count() as u64);
         }
         for journal in state.waiting_journals().filter(|journal| journal.damaged.is_empty()) {
             copies += state.copies_lacking(journal) as u64;

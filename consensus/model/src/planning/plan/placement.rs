@@ -4,10 +4,13 @@
 //! [`TargetCapacities`] carries these observations of a node. [`PlacementView`] joins them with the state, and tells
 //! the planner which sectors lack copies, which can be read now, and which targets can take them.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{SectorId, TargetId};
 
+use crate::health::quotas::{ReportedTerms, outlook};
+use crate::planning::third_copies::spare_space;
 use crate::records::{Copy, CopyState, RawSector, SectorPlacement, State, TargetRecord};
 
 /// The limits of targets that a node knows beyond the state.
@@ -38,6 +41,24 @@ impl TargetCapacities {
             None => true,
         }
     }
+
+    /// The bytes that third copies may still take on a target.
+    fn spare_space(&self, state: &State, target: TargetId) -> u64 {
+        let Some(record) = state.targets.get(&target) else { return 0 };
+        let reported = ReportedTerms { free_bytes: self.free.get(&target).copied(), ..ReportedTerms::default() };
+        spare_space(&outlook(state, record, Some(&reported), state.last_time_ms)).unwrap_or(u64::MAX)
+    }
+
+    /// True if the target takes the next copy of each of these sectors of content, taken singly.
+    pub fn has_space(&self, state: &State, target: TargetId, sectors: impl IntoIterator<Item = SectorId>) -> bool {
+        let mut spare = None;
+        sectors.into_iter().all(|id| {
+            let len = stored_len(state, id);
+            let is_third = state.sectors.get(&id).is_some_and(|sector| state.lacks_only_third_copy(sector));
+            self.fits(target, len)
+                && (!is_third || len <= *spare.get_or_insert_with(|| self.spare_space(state, target)))
+        })
+    }
 }
 
 /// Length of a sector's copies in bytes, which is the same for all of them; 0 if there is none.
@@ -58,6 +79,8 @@ pub(super) struct PlacementView<'a> {
     state: &'a State,
     takes: &'a TargetCapacities,
     absent: BTreeSet<TargetId>,
+    /// A cache of [`TargetCapacities::spare_space`], which counts all copies.
+    spare: RefCell<BTreeMap<TargetId, u64>>,
     /// The targets that may get copies, now or when they are back. Nothing waits for a swapped disk.
     pub targets: Vec<&'a TargetRecord>,
 }
@@ -66,7 +89,7 @@ impl<'a> PlacementView<'a> {
     pub fn new(state: &'a State, takes: &'a TargetCapacities) -> Self {
         let absent = takes.absent.clone().unwrap_or_else(|| unreported(state));
         let targets = state.usable_targets().filter(|t| !(t.is_swapped() && absent.contains(&t.id))).collect();
-        Self { state, takes, absent, targets }
+        Self { state, takes, absent, spare: RefCell::default(), targets }
     }
 
     /// The copies of a sector that are stored or being written.
@@ -93,7 +116,9 @@ impl<'a> PlacementView<'a> {
     /// missing.
     pub fn unfinished(&self) -> Vec<&'a RawSector> {
         let state = self.state;
-        let mut ids = state.sectors_placed(|placement| self.lacks_copies(placement) && self.has_free_target(placement));
+        let mut ids = state.sectors_placed(|placement| {
+            (self.lacks_copies(placement) && self.has_free_target(placement)) || self.lacks_assigned(placement)
+        });
         for copy in state.copies.unsettled().filter(|copy| copy.state == CopyState::Open) {
             ids.insert(copy.sector);
         }
@@ -109,6 +134,24 @@ impl<'a> PlacementView<'a> {
 
     fn lacks_copies(&self, placement: &SectorPlacement) -> bool {
         self.state.count_places(self.staying(placement).into_iter()) < usize::from(placement.copies_wanted)
+    }
+
+    fn lacks_assigned(&self, placement: &SectorPlacement) -> bool {
+        let staying = self.staying(placement);
+        self.targets.iter().any(|target| self.state.is_owed(&placement.assigned, target.id, &staying))
+    }
+
+    /// The assigned targets that take a sector, and have no copy of it. `used` has the targets of its copies, and gets
+    /// these too.
+    pub fn add_owed(&self, sector: &RawSector, used: &mut Vec<TargetId>) -> Vec<TargetId> {
+        let mut owed = Vec::new();
+        for target in self.targets.iter().map(|target| target.id) {
+            if self.state.is_owed(&sector.assigned, target, used) && self.takes(sector, target) {
+                used.push(target);
+                owed.push(target);
+            }
+        }
+        owed
     }
 
     /// The targets of the stored copies that [stay](State::stays).
@@ -138,6 +181,13 @@ impl<'a> PlacementView<'a> {
         }
         if sector.system {
             return true;
+        }
+        if self.state.lacks_only_third_copy(sector) {
+            let mut spare = self.spare.borrow_mut();
+            let spare = spare.entry(target).or_insert_with(|| self.takes.spare_space(self.state, target));
+            if stored_len(self.state, sector.id) > *spare {
+                return false;
+            }
         }
         self.state.is_chosen(&sector.targets, target)
             && self.of(sector).iter().all(|copy| self.takes.fits(target, copy.stored_len))

@@ -64,11 +64,12 @@ fn destinations(state: &State, placed: &PlacementView<'_>, sector: &RawSector) -
             let is_absent = !placed.answers(target.id);
             let others = used.iter().filter_map(|id| state.targets.get(id));
             let most_shared = others.map(|other| shared(state, target, other)).max();
-            (is_absent, most_shared)
+            (is_absent, !state.is_assigned(&sector.assigned, target.id), most_shared)
         });
         let Some(target) = best else { break };
         used.push(target.id);
         lacking.push(target.id);
     }
+    lacking.extend(placed.add_owed(sector, &mut used));
     lacking
 }

@@ -14,6 +14,7 @@ use zoneward_model::commands::LEVEL;
 use zoneward_model::health::quotas::TargetOutlook;
 use zoneward_model::health::safety_rating::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_model::membership::secrets::keepers;
+use zoneward_model::planning::third_copies;
 use zoneward_model::records::policy::Schedule;
 use zoneward_model::records::{MemberState, Source, TargetRecord, TaskState};
 use zoneward_model::retention::alarms::{AlarmCause, AlarmEvidence};
@@ -185,6 +186,12 @@ impl HealthInputs<'_> {
         }
         if t.leaving {
             all.push(about(HealthIssueKind::TargetLeaving { sectors: self.state.left_on(t.id) as u64 + archived }));
+        }
+        if let Some(spare_bytes) = self.here.outlooks.get(&t.id).and_then(third_copies::spare_space) {
+            let bytes = third_copies::awaited_bytes(self.state, t.id);
+            if bytes > spare_bytes {
+                all.push(about(HealthIssueKind::ThirdCopiesLackSpace { bytes, spare_bytes }));
+            }
         }
         all.extend(self.here.outlooks.get(&t.id).into_iter().flat_map(|o| of_outlook(&t.name, o)));
     }

@@ -164,6 +164,22 @@ table! {
                 size(*bytes), size(*limit);
             commands: [forget_and_prune()];
         }
+        ThirdCopiesAnnounced { bytes: u64, from_ms: u64, paths: Vec<String> } =
+        ("third-copies-announced", Info, Zone, is_advice) {
+            text: "sources with default settings now get a copy on each of three targets. The first backup after {} \
+                 will begin to upload {} for that. If you do not want this, set those sources to two copies",
+                local_time(*from_ms), size(*bytes);
+            commands: Vec::from_iter(paths.iter().map(|path| t!("zoneward source set {} --copies 2", typed(path))));
+            notify: AlertTiming::ONCE.even_if_info();
+        }
+        ThirdCopiesLackSpace { bytes: u64, spare_bytes: u64 } = ("third-copies-lack-space", Warning, Target) {
+            text: "target {name} cannot restore everything by itself, because it lacks space: third copies need {}, \
+                 and may use {}. Give it more space, or give large sources two copies with zoneward source set PATH \
+                 --copies 2",
+                size(*bytes), size(*spare_bytes);
+            commands: ["zoneward target ls"];
+            notify: AlertTiming::monthly(DAY_MS);
+        }
         HandoversMany {} = ("handovers-many", Warning, Devices) {
             text: "the voting nodes have changed so often that the owner must sign the node list again";
             full: text + ": " + "zoneward node confirm";

@@ -2,10 +2,12 @@
 
 use zoneward_model::health::safety_rating::{DAY_MS, WEEK_MS};
 use zoneward_model::limits::EXPORT_LEN_MAX;
+use zoneward_model::planning::third_copies::AnnouncedCopies;
 use zoneward_model::records::Token;
 use zoneward_model::records::heads;
 
 use super::{HealthInputs, HealthIssue, HealthIssueKind, Severity, Subject, device_name};
+use crate::i18n::next_commands::path_text;
 
 /// A node may be off for a weekend without a warning.
 const STOP_MS: u64 = 3 * DAY_MS;
@@ -18,6 +20,10 @@ impl HealthInputs<'_> {
         all.extend(self.state.tokens.values().filter_map(|token| self.of_token(token)));
         if heads::has_many_handovers(self.state) {
             all.push(HealthIssue::new(HealthIssueKind::HandoversMany {}, Subject::Zone));
+        }
+        if let Some(AnnouncedCopies { from_ms, bytes, sources }) = self.state.announced_copies() {
+            let paths = sources.into_iter().map(|source| path_text(&self.state.full_name(source))).collect();
+            all.push(HealthIssue::new(HealthIssueKind::ThirdCopiesAnnounced { bytes, from_ms, paths }, Subject::Zone));
         }
         // A recovery reads a full state and a delta.
         let newest = zoneward_model::planning::plan::newest_system(self.state);

@@ -31,6 +31,7 @@ fn backed_up(state: &mut State) {
             system: false,
             copies_wanted: 1,
             targets: Default::default(),
+            assigned: Default::default(),
             min_priority: 0,
             write_only: false,
             form: None,
