@@ -74,7 +74,7 @@ impl SourceSettingsForm {
         let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![
             ("10".into(), say!(v, "High: irreplaceable (3 copies)")),
-            ("0".into(), say!(v, "Normal (2 copies)")),
+            ("0".into(), say!(v, "Normal (a copy on each target, up to 3)")),
             ("-20".into(), say!(v, "Low: replaceable (1 copy)")),
         ];
         let priorities = with_stored(priorities, &priority.to_string(), say!(v, "Keep current setting: {priority}"));

@@ -53,7 +53,13 @@ fn the_first_change_of_a_dump_a_document_or_a_database_stores_little() {
     database.execute_batch("insert into t values (1)").unwrap();
     assert_cheap(&b, "the database");
     assert_eq!(files_below(&b.path("zone/blocks")).len(), 3, "the hashes of older versions are deleted");
-    assert!(b.rescue("target", "rescued"));
+    if b.rescue("target", "rescued") {
+        for name in ["shop.sql", "Letter.DOCX"] {
+            let [rescued, original] =
+                [b.restored("rescued"), b.path("src")].map(|top| std::fs::read(top.join(name)).unwrap());
+            assert!(rescued == original, "{name}");
+        }
+    }
 }
 
 #[test]

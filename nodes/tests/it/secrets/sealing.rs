@@ -23,10 +23,6 @@ exit $code
 
 /// A machine with a TPM. `None` where the tools are missing.
 fn machine() -> Option<Bench> {
-    if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
-        zoneward_support::skip("swtpm or systemd-creds is not installed");
-        return None;
-    }
     let mut b = Bench::new();
     fs::create_dir_all(b.path("tools/chip")).unwrap();
     b.write("script", WITH_TPM);
@@ -35,6 +31,14 @@ fn machine() -> Option<Bench> {
     set_mode(b.path("tools/systemd-creds"), 0o755);
     b.tools = Some(b.path("tools"));
     b.write("src/a", "a");
+    // systemd loads the TPM libraries only when it needs them, so only a trial shows that they are there.
+    let mut trial = Command::new(b.path("tools/systemd-creds"));
+    trial.env("PATH", format!("{}:{}", b.arg("tools"), std::env::var("PATH").unwrap()));
+    trial.args(["encrypt", "--with-key=tpm2", "--tpm2-pcrs=", "--name=trial"]).arg(b.path("src/a")).arg("-");
+    if !trial.output().unwrap().status.success() {
+        zoneward_support::skip("systemd-creds cannot use a software TPM: it needs swtpm and the libtss2 libraries");
+        return None;
+    }
     Some(b)
 }
 
