@@ -146,7 +146,7 @@ fn pack(
     let state = zone.shared_state();
     let level = state.zone.as_ref().map_or(3, |z| z.zstd_level);
     let settings = PackSettings::of_stored(threads, level);
-    let group = SectorGroup { write_only: false, ..SectorGroup::of(state, source) };
+    let group = SectorGroup { write_only: false, ..SectorGroup::of(&state, source) };
     let index = ChunkIndex::temporary(&zone.home.index(), zone.table());
     let keys = zone.keys().clone();
     let table = zone.table().clone();
