@@ -161,6 +161,7 @@ firmware() {
     # The machine keeps its log, which is a file of the host.
     zoneward -q mirror add vm://web --to /srv/web --as-stored
     till is_current
+    not has_problem mirror-cannot-start
     pull_plug nas
     rm web.log
     till zoneward mirror takeover vm://web

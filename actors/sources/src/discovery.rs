@@ -271,6 +271,9 @@ pub fn uncovered_machines(state: &State, me: NodeId) -> BTreeSet<String> {
     // libvirt keeps the status of each running machine there.
     let uncovered = |status: PathBuf| {
         let name = status.file_name()?.to_str()?.strip_suffix(".xml")?;
+        if name.starts_with(crate::kinds::vm::standby::trial::NAME_PREFIX) {
+            return None;
+        }
         let text = fs::read_to_string(&status).ok()?;
         let names = [name, text.split_once("<uuid>")?.1.split_once('<')?.0].map(|name| format!("vm://{name}"));
         let is_covered = names.iter().any(|name| state.source_on(me, name.as_bytes()).is_some());

@@ -1,6 +1,6 @@
 //! Stops, starts and fences a disk or a machine that has mirrors.
 //!
-//! A node has consent to read such a source only from [`activate`] until [`retire`]. So disks that it had earlier cannot
+//! A node has consent to read such a source only from [`activate`] until [`fence`]. So disks that it had earlier cannot
 //! become the newest backup, and no other node can make it start or stop a machine that nobody has allowed here.
 //!
 //! Zoneward drives libvirt itself. For a disk, or a machine behind a QMP socket, the user's commands do that.
@@ -67,8 +67,10 @@ pub struct StandbyPreview<'a> {
 impl<'a> StandbyPreview<'a> {
     pub fn of(zone: &Zone, checkpoint: &Checkpoint, source: &'a Source, as_stored: bool) -> Result<Self, ZoneError> {
         let stored = StoredImages::open(zone, checkpoint, source)?;
-        let machine = is_machine(source).then(|| StandbyMachine::new(source, as_stored, |name| stored.bytes(name)));
-        Ok(Self { data_len: stored.data_len(), machine: machine.transpose().map_err(|e| e.of(&source.path))? })
+        let data_len = stored.data_len();
+        let machine = is_machine(source)
+            .then(|| StandbyMachine::new(source, as_stored, Box::new(move |name| stored.bytes(name))));
+        Ok(Self { data_len, machine: machine.transpose().map_err(|e| e.of(&source.path))? })
     }
 }
 
@@ -106,16 +108,33 @@ pub fn is_in_use(source: &Source, stop: &Arc<AtomicBool>) -> Result<bool, ZoneEr
     found.map_err(|e| e.of(&source.path))
 }
 
-/// Fences a machine that has moved to another node: it cannot run or be backed up here any more.
-pub fn retire(home: &Path, source: &Source) -> Result<(), ZoneError> {
+/// Fences a machine that has moved to another node: it is powered off, and cannot be backed up here any more.
+pub fn fence(home: &Path, source: &Source) -> Result<(), ZoneError> {
     // A disk's consent names its path, which the move has changed.
     if !is_machine(source) || !allowed::has_workload(home, source, WorkloadUse::Read)? {
         return Ok(());
     }
     if let Some(domain) = domain_of(source) {
-        machine::retire(home, &domain, source).map_err(|e| e.of(&source.path))?;
+        machine::retirement::power_off(home, &domain, source).map_err(|e| e.of(&source.path))?;
     }
     Ok(allowed::withdraw_reading(home, source)?)
+}
+
+/// Fences a machine that has moved to another node, and removes it from libvirt. All its files are kept.
+pub fn retire(home: &Path, source: &Source) -> Result<(), ZoneError> {
+    fence(home, source)?;
+    machine::retirement::undefine(home, source).map_err(|e| e.of(&source.path))
+}
+
+/// Whether the node to which a source has last moved reports that it has started it.
+pub fn has_started(source: &Source) -> bool {
+    let live = source.live_device().and_then(|node| source.mirrors.folders.get(&node));
+    source.mirrors.is_started && live.is_some_and(|folder| folder.report.failure.is_none())
+}
+
+/// Makes the next look at a mirror's machine try to start it, even if it has passed that trial before.
+pub fn forget_trial(home: &Path, source: &Source) -> Result<(), ZoneError> {
+    machine::trial::forget(home, source).map_err(|e| e.of(&source.path))
 }
 
 /// The disks that a source had on this node before it moved away, by the name of their image. `folder` is the node's

@@ -79,6 +79,27 @@ version_held() {
 is_usable() { inside sh -c 'ls /srv/m/web/*.raw' >/dev/null 2>&1; }
 without_target() { mv target away; "$@" || true; mv away target; }
 lose_nas() { pull_plug nas; on attic; till zoneward mirror takeover vm://web; }
+# machine_with_tpm DEVICES [OPTIONS…]: starts a machine on nas, and gives it a mirror with these options. attic's libvirt
+# runs the script `hook`, if there is one, for each step of each machine.
+machine_with_tpm() {
+    mkdir -p attic/libvirt/etc/libvirt/hooks
+    printf '#!/bin/sh\ncd %q; [ ! -e hook ] || . ./hook\n' "$PWD" | install /dev/stdin attic/libvirt/etc/libvirt/hooks/qemu
+    has_libvirt=1 two_nodes
+    noise 2M >content
+    qemu-img convert -f raw -O qcow2 content web.qcow2
+    define web 32 "<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>$1"
+    virsh -q start web
+    zoneward -q source add vm://web --hook-limit 30
+    back_up
+    zoneward -q mirror add vm://web --to /srv/web "${@:2}"
+    till is_current
+}
+# Whether attic has no machine, and no file of one outside the mirror.
+has_no_trial() {
+    on attic
+    same "$(virsh list --all --name)" '' &&
+        same "$(find attic/srv attic/libvirt/{etc,var} \( -name '*zoneward-trial*' -o -name '*.permall' \))" ''
+}
 
 a_power_cut_at_any_call_of_an_update_leaves_one_checkpoint() {
     mirrored_machine
@@ -294,6 +315,7 @@ a_new_mirror_names_what_would_not_work() {
     qemu-img convert -f raw -O qcow2 content web.qcow2
     noise 1M >scratch
     define web 32 "<interface type='bridge'><source bridge='br7'/></interface>
+        <disk type='file' device='cdrom'><source file='$PWD/scratch'/><target dev='hdc'/></disk>
         <hostdev mode='subsystem' type='pci'><source><address bus='1' slot='9'/></source></hostdev>
         <disk type='file'><source file='$PWD/scratch'/><target dev='vdb' bus='virtio'/></disk>"
     virsh -q autostart web
@@ -305,11 +327,11 @@ a_new_mirror_names_what_would_not_work() {
     back_up
     inside sh -c 'mkdir /srv/small; mount -t tmpfs -o size=4M small /srv/small'
     says 4 'needs 5.00 MiB' mirror add vm://web --to /srv/small/web
-    says 0 'br7 does not exist' mirror add vm://web --to /srv/web
+    says 0 br7 mirror add vm://web --to /srv/web
     grep 'excluded disks are not in the mirror: vdb' said
-    grep 'kept only with --as-stored: .*hostdev' said
+    grep 'kept only with --as-stored: hdc, hostdev' said
     till has_problem mirror-cannot-start
-    says 0 'br7 does not exist' mirror ls
+    says 0 br7 mirror ls
     local token
     token=$(zoneward --json token create --label metrics --scope metrics:read | jq -r .token)
     curl -sf --noproxy '*' -H "Authorization: Bearer $token" http://127.0.0.1:7101/metrics >metrics
@@ -319,7 +341,7 @@ a_new_mirror_names_what_would_not_work() {
 
     on nas
     same "$(virsh domstate web)" 'shut off'
-    says 1 'br7 does not exist' mirror switch vm://web --to attic
+    says 1 br7 mirror switch vm://web --to attic
     virsh -q autostart web
     says 0 'autostart was turned off' backup
     same "$(virsh list --all --autostart --name)" ''
@@ -327,6 +349,99 @@ a_new_mirror_names_what_would_not_work() {
     on attic
     zoneward -q mirror update
     not has_problem mirror-cannot-start
+}
+
+a_switch_tries_the_machine_before_it_stops_it() {
+    machine_with_tpm "<graphics type='vnc' port='5907' listen='127.0.0.1'/>
+        <serial type='tcp'><source mode='bind' host='127.0.0.1' service='4555'/></serial>"
+    not has_problem mirror-cannot-start
+    has_no_trial
+    # Neither a backup nor the passing of time tells attic of this.
+    inside mount --bind /dev/null "$(command -v swtpm)"
+    on nas
+    local id
+    id=$(virsh domid web)
+    says 1 'could not start on attic' mirror switch vm://web --to attic
+    grep 'serial port at tcp:127.0.0.1:4555.*VNC display on port 5907' said
+    not grep 'stopping the program' said
+    same "$(virsh domid web) $(virsh domstate web)" "$id running"
+    has_no_trial
+
+    inside umount "$(command -v swtpm)"
+    on nas
+    virsh -q destroy web
+    zoneward -q mirror switch vm://web --to attic
+    on attic
+    same "$(virsh list --all --name)" web
+    same "$(virsh domstate web)" running
+}
+
+a_trial_opens_no_real_file_and_leaves_nothing_after_a_kill() {
+    noise 1M >scratch
+    machine_with_tpm "<disk type='file'><source file='$PWD/scratch'/><target dev='vdb' bus='virtio'/></disk>
+        <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>" --as-stored
+    on nas
+    zoneward -q source set vm://web --exclude vdb
+    back_up
+    zoneward -q pause
+    zoneward -q mirror update
+    has_no_trial
+
+    echo 'of the real machine' >web.log
+    local before
+    before=$(stat -c '%n %u %y %z' attic/srv/web/* scratch web.log)
+    # shellcheck disable=SC2016 # The hook expands it.
+    echo '[ "$2" != started ] || { cat >tried.xml; touch stalled; until [ -e go ]; do sleep 0.1; done; }' >hook
+    nsenter --target "${holder[attic]}" --mount env -C "$PWD" zoneward -q mirror update &
+    local update=$!
+    till test -e stalled
+    pgrep -f 'guest=zoneward-trial.* -S '
+    grep /srv/web.zoneward-trial/vda.raw tried.xml
+    not grep -F -e /srv/web/ -e "$PWD/scratch" -e "$PWD/web.log" -e "$(on nas; virsh domuuid web)" tried.xml
+    kill -9 $update
+    touch go
+    till not pgrep -f guest=zoneward-trial
+    rm hook
+    kill "${daemon[attic]}"
+    wait "${daemon[attic]}"
+    start_daemon
+    till has_no_trial
+    same "$(stat -c '%n %u %y %z' attic/srv/web/* scratch web.log)" "$before"
+
+    mv scratch moved
+    says 0 'scratch: No such file' mirror update
+}
+
+the_old_definition_goes_last_and_takes_no_file_along() {
+    machine_with_tpm ''
+    on nas
+    virsh -q destroy web
+    virsh -q snapshot-create-as web first
+    virsh -q start web
+    virsh -q managedsave web
+    local state=nas/libvirt/var/lib/libvirt
+    cp -r "$state" before
+    # attic passes the trial, and then cannot start the real machine.
+    # shellcheck disable=SC2016 # The hook expands it.
+    echo '[ "$1 $2" != "web prepare" ]' >hook
+    kill -STOP "${daemon[nas]}"
+    on attic
+    till zoneward mirror takeover vm://web
+    not zoneward mirror takeover vm://web --apply
+    on nas
+    kill -CONT "${daemon[nas]}"
+    till sh -c 'ls nas/zone/machines/*.fenced'
+    same "$(virsh snapshot-list web --name)" first
+
+    rm hook
+    till not virsh domstate web
+    (on attic; same "$(virsh domstate web)" running)
+    diff -r before/swtpm "$state/swtpm"
+    cmp before/qemu/save/web.save "$state"/qemu/save/web.save.zoneward-*
+    cmp before/qemu/snapshot/web/first.xml nas/zone/mirrors/*/*-snapshot-first.xml
+    virsh -q define nas/zone/mirrors/*/*-domain.xml
+    virsh -q snapshot-create web --redefine nas/zone/mirrors/*/*-snapshot-first.xml
+    virsh -q snapshot-revert web first
 }
 
 a_primary_that_was_only_cut_off_is_fenced_when_it_hears_of_the_takeover() {

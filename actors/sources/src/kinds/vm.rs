@@ -30,7 +30,7 @@ use crate::consent::admission::AdmissionChecks;
 use crate::consent::allowed;
 use crate::excludes::left_out;
 use crate::facts::{ComparisonKind, SourceFacts, birth_of};
-use crate::kind::{Cleaning, LeavingSources, SourceKind};
+use crate::kind::{Cleaning, CleaningDepth, LeavingSources, SourceKind};
 use crate::kinds::qemu::leftover::{TIDY_S, tidy};
 pub use crate::kinds::qemu::libvirt::URIS;
 use crate::kinds::qemu::monitor::{MachineAccess, Monitor};
@@ -90,9 +90,12 @@ impl SourceKind for Vm {
         Ok(())
     }
 
-    /// Its leftovers are recorded beside the snapshots of folders.
-    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
-        Vec::new()
+    /// The leftovers of its backups are recorded beside the snapshots of folders.
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        if cleaning.depth < CleaningDepth::Servers {
+            return Vec::new();
+        }
+        standby::trial::sweep(cleaning.home)
     }
 
     fn release(&self, leaving: LeavingSources<'_>) -> Vec<ZoneError> {

@@ -222,7 +222,7 @@ table! {
     ENCRYPTING_SERVERS = "encrypting-servers/", Then, synced();
     /// A record of each group of containers that a backup stopped, until they run again.
     STOPPED_CONTAINERS = "stopped-containers/", Then, len_max(MIB), synced(), unreadable(Error);
-    /// The disks and firmware files that each machine behind a QMP socket had last. The folder is locked while a stored disk is served.
+    /// The disks and firmware files that each machine had last, and the records of its trial start and its retirement. The folder is locked while a stored disk is served.
     MACHINES = "machines/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A folder for each stream from standard input, with the socket that brings it to the packer.
     INPUTS = "inputs/", Then;

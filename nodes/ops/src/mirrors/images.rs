@@ -47,8 +47,8 @@ fn preview<'s>(cx: &OpContext, source: &'s Source, as_stored: bool) -> Result<St
     })
 }
 
-/// Refuses a new mirror that has no space, or whose machine could not be fenced. Returns warnings of what would not
-/// work on this node.
+/// Refuses a new mirror that has no space, or whose machine could not be fenced. Returns warnings of what the machine
+/// would lack on this node.
 pub(super) fn review(
     cx: &OpContext,
     source: &Source,
@@ -72,12 +72,26 @@ pub(super) fn review(
             return Err(refused(t!("{} cannot have a mirror", name)).why(why));
         }
         warnings.extend(machine.losses());
-        warnings.extend(machine.obstacles(path).into_iter().map(|why| cannot_start(&cx.state().label(cx.me()), &why)));
     }
     if !standby::is_of_libvirt(source) && settings.start.is_none() {
         warnings.push(t!("nothing is started on this node after a move: set --start and --stop on both nodes"));
     }
     Ok(warnings)
+}
+
+/// Tries to start the machine of a new mirror, whose folder is prepared and still empty. Returns a warning if that fails.
+pub(super) fn first_trial(
+    cx: &OpContext,
+    source: &Source,
+    path: &Path,
+    settings: &MirrorSettings,
+) -> Result<Option<Text>, Failure> {
+    if !standby::is_of_libvirt(source) {
+        return Ok(None);
+    }
+    standby::forget_trial(cx.home(), source)?;
+    let why = preview(cx, source, settings.as_stored)?.machine.and_then(|machine| machine.obstacle(cx.home(), path));
+    Ok(why.map(|why| cannot_start(&cx.state().label(cx.me()), &why)))
 }
 
 pub(super) fn cannot_start(node: &str, why: &Text) -> Text {
@@ -106,9 +120,9 @@ pub(super) fn obstacle(cx: &OpContext, source: &Source, folder: &Path) -> Result
         return Ok(None);
     }
     let as_stored = MirrorRecords::of(cx.home(), source.id).settings()?.as_stored;
-    let all = match StandbyMachine::in_folder(source, as_stored, folder) {
-        Ok(machine) => machine.obstacles(folder),
-        Err(e) => vec![chain(&e)],
+    let why = match StandbyMachine::in_folder(source, as_stored, folder) {
+        Ok(machine) => machine.obstacle(cx.home(), folder),
+        Err(e) => Some(chain(&e)),
     };
-    Ok((!all.is_empty()).then(|| Text::join(all.iter(), "; ").shortened(WHY_LEN_MAX - 4)))
+    Ok(why.map(|why| why.shortened(WHY_LEN_MAX - 4)))
 }

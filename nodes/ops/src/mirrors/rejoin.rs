@@ -142,6 +142,7 @@ pub fn rejoin(
         }
         warnings.extend(images::review(cx, source, path, &records.settings()?)?);
         MirrorTrees::prepare(path)?;
+        warnings.extend(images::first_trial(cx, source, path, &records.settings()?)?);
         trees.follow_images(path, standby::former_disks(cx.home(), source, &folder.path))?;
         change(cx, id, MirrorChange::Put { path: path.as_os_str().as_bytes().to_vec(), auto_s: None })?;
     } else {

@@ -207,6 +207,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     MirrorTrees::prepare(&path)
         .map_err(|e| Failure::from(e).help("no mirror was added; fix the cause, or choose another folder"))?;
     if source.has_images() {
+        warnings.extend(images::first_trial(cx, source, &path, &settings)?);
         trees.follow_images(&path, Default::default())?;
     } else {
         trees.follow(&path, None)?;

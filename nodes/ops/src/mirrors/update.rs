@@ -6,6 +6,7 @@ use zoneward_model::records::{Source, State};
 use zoneward_model::sources::mirrors::{MirrorChange, MirrorReport, MirrorVersion};
 use zoneward_restore::mirror::{MirrorTrees, MirrorUpdate, UpdateRequest, UpdateTrail, VersionRetention};
 use zoneward_sectors::ids::SourceId;
+use zoneward_sources::standby;
 use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::MirrorRecords;
 
@@ -50,6 +51,7 @@ pub fn update(
         report_aside(cx, &trees, id)?;
         return Ok(OpOutcome::new(None));
     }
+    standby::forget_trial(cx.home(), source)?;
     let OpOutcome { value, mut warnings } =
         outcome(bring(cx, &mut trees, id, None, &mut UpdateTrail::default(), watch)?);
     warnings.extend(alarms::warnings(&cx.state(), cx.me(), value.0.checkpoint, &[source]));

@@ -26,6 +26,10 @@ const GUESTS_SETTINGS: [&str; 4] = [
     "/etc/default/libvirt-guests",
 ];
 
+/// The variables that name a user's folders, with their defaults in the home directory.
+const CONFIG: (&str, &str) = ("XDG_CONFIG_HOME", ".config");
+const CACHE: (&str, &str) = ("XDG_CACHE_HOME", ".cache");
+
 /// Whether the host's boot starts the machines that were running when it shut down.
 fn host_resumes_guests() -> bool {
     let settings: Vec<String> = GUESTS_SETTINGS.iter().flat_map(std::fs::read_to_string).collect();
@@ -89,8 +93,8 @@ impl LibvirtDomain {
     }
 
     /// Runs `define` or `create`. A definition may hold passwords, so it is in no argument and no file.
-    pub fn send(&self, verb: &str, definition: &Element, timeouts: &WaitLimits) -> Result<()> {
-        let virsh = Tool::start("virsh", &mut self.command(&[verb, "/dev/stdin"])?, timeouts)?;
+    pub fn send(&self, words: &[&str], definition: &Element, timeouts: &WaitLimits) -> Result<()> {
+        let virsh = Tool::start("virsh", &mut self.command(&[words, &["/dev/stdin"]].concat())?, timeouts)?;
         virsh.feed(Cursor::new(definition.to_string())).map(drop)
     }
 
@@ -104,16 +108,34 @@ impl LibvirtDomain {
         self.listed_uuid(&[], timeouts)
     }
 
-    /// The file in which libvirt keeps the TPM of the machine with this UUID.
+    /// A folder of libvirt: `system`, or for a session the folder `own` in the one that a variable names.
+    fn folder(&self, system: &str, (variable, default): (&str, &str), own: &str) -> PathBuf {
+        let top = std::env::var_os(variable).map(PathBuf::from).or(std::env::home_dir().map(|home| home.join(default)));
+        match top {
+            Some(top) if self.is_session => top.join(own),
+            _ => system.into(),
+        }
+    }
+
+    /// The folder with the firmware variables, snapshots and saved memory of all machines.
+    pub fn state_folder(&self) -> PathBuf {
+        self.folder("/var/lib/libvirt/qemu", CONFIG, "libvirt/qemu")
+    }
+
+    /// The folder in which libvirt keeps the TPM of the machine with this UUID.
+    pub fn tpm_folder(&self, uuid: &str) -> PathBuf {
+        self.folder("/var/lib/libvirt/swtpm", CONFIG, "libvirt/qemu/swtpm").join(uuid)
+    }
+
+    /// The file of a TPM 2.0 in that folder.
     pub fn tpm_state(&self, uuid: &str) -> PathBuf {
-        let config = std::env::var_os("XDG_CONFIG_HOME")
-            .map(PathBuf::from)
-            .or(std::env::home_dir().map(|home| home.join(".config")));
-        let top = match config {
-            Some(dir) if self.is_session => dir.join("libvirt/qemu"),
-            _ => PathBuf::from("/var/lib/libvirt"),
-        };
-        top.join("swtpm").join(uuid).join("tpm2").join(SWTPM_FILE)
+        self.tpm_folder(uuid).join("tpm2").join(SWTPM_FILE)
+    }
+
+    /// The logs of its QEMU and its TPM.
+    pub fn logs(&self) -> [PathBuf; 2] {
+        [("/var/log/libvirt/qemu", ".log"), ("/var/log/swtpm/libvirt/qemu", "-swtpm.log")]
+            .map(|(system, end)| self.folder(system, CACHE, "libvirt/qemu/log").join(format!("{}{end}", self.name)))
     }
 
     pub(crate) fn machine(&self, timeouts: &WaitLimits) -> Result<Machine> {
@@ -143,15 +165,7 @@ impl LibvirtDomain {
         let code = if now.is("os/loader@type", "pflash") { now.get("os/loader").map(PathBuf::from) } else { None };
         let variables = now.get("os/nvram").or(now.get("os/nvram/source@file")).map(PathBuf::from);
         // Some releases name the variables only while the machine runs, if they chose the firmware themselves.
-        let usual = || {
-            Some(
-                self.tpm_state(&uuid)
-                    .ancestors()
-                    .nth(4)?
-                    .join(if self.is_session { "nvram" } else { "qemu/nvram" })
-                    .join(format!("{}_VARS.fd", now.get("name")?)),
-            )
-        };
+        let usual = || Some(self.state_folder().join("nvram").join(format!("{}_VARS.fd", now.get("name")?)));
         let variables = if variables.is_none() && now.is("os@firmware", "efi") { usual() } else { variables };
         let format = now.get("os/loader@format").unwrap_or_else(|| "raw".into());
         for (name, path, format) in

@@ -125,16 +125,21 @@ fn add_disks(qemu: &mut Command, copy: &StartedImages, machine: &Machine) {
     }
 }
 
+/// QEMU would open the file that a qcow2 header names as its backing or its data.
+pub(super) fn require_self_contained(name: &str, bytes: &[u8]) -> Result<()> {
+    let names_a_file = bytes.starts_with(b"QFI\xfb")
+        && (bytes.get(8..16) != Some(&[0; 8]) || bytes.get(79).is_some_and(|bits| bits & 4 != 0));
+    if names_a_file {
+        return Err(WorkloadError::Unfit(t!("{name} depends on a file that is not backed up")));
+    }
+    Ok(())
+}
+
 /// Writes a stored file, unless an earlier start has done so.
 pub(super) fn put(stored: &StoredImages, name: &str, path: PathBuf) -> Result<PathBuf> {
     if !path.exists() {
         let bytes = stored.bytes(name)?;
-        // QEMU would open the file that a qcow2 header names as its backing or its data.
-        let names_a_file = bytes.starts_with(b"QFI\xfb")
-            && (bytes.get(8..16) != Some(&[0; 8]) || bytes.get(79).is_some_and(|bits| bits & 4 != 0));
-        if names_a_file {
-            return Err(WorkloadError::Unfit(t!("{name} depends on a file that is not backed up")));
-        }
+        require_self_contained(name, &bytes)?;
         fsx::write_durably(&path, &bytes, 0o600).map_err(WorkloadError::at(&path))?;
     }
     Ok(path)

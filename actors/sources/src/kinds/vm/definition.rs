@@ -2,14 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use zoneward_base::message::Text;
+
 use crate::kinds::qemu::xml::Element;
 use crate::kinds::shared::image::about_machine::{FIRMWARE, Machine};
 
 pub const FILE: &str = "domain.xml";
 
 /// The settings and devices that reach nothing on the host. A copy must not share the rest with its original.
-const SETTINGS: &str = r"name uuid title description metadata memory currentMemory maxMemory vcpu iothreads os features cpu clock
-    on_poweroff on_reboot on_crash pm devices";
+const SETTINGS: &str = r"name uuid title description metadata memory currentMemory maxMemory vcpu vcpus iothreads iothreadids
+    defaultiothread os features cpu clock on_poweroff on_reboot on_crash pm devices";
 const DEVICES: &str = r"controller input video sound memballoon watchdog panic hub iommu";
 /// The types of serial ports and channels that do the same.
 const LINES: [&str; 4] = ["pty", "spicevmc", "qemu-vdagent", "null"];
@@ -34,7 +36,7 @@ pub fn plain(machine: &Machine) -> Element {
 }
 
 /// A display that only libvirt's own clients can reach.
-fn screen(kind: &str) -> Element {
+pub fn screen(kind: &str) -> Element {
     Element::new("graphics", &[("type", kind)]).with([Element::new("listen", &[("type", "socket")])])
 }
 
@@ -51,8 +53,70 @@ pub fn renew_identity(domain: &mut Element, uuid: &str) {
     }
 }
 
-/// Removes all host resources that the machine used. Returns the names of the removed parts.
-pub fn detach(domain: &mut Element, machine: &Machine) -> Vec<String> {
+/// What [`detach`] has taken from a machine.
+#[derive(Default)]
+pub struct Detached {
+    /// The names of the removed parts.
+    pub removed: Vec<String>,
+    /// The displays and serial ports that are no longer reached at their address.
+    replaced: Vec<Text>,
+}
+
+impl Detached {
+    pub fn warnings(&self) -> Vec<Text> {
+        let mut all = Vec::new();
+        if !self.removed.is_empty() {
+            let gone = self.removed.join(", ");
+            all.push(t!("these components depend on the host and are kept only with --as-stored: {gone}"));
+        }
+        if !self.replaced.is_empty() {
+            all.push(t!(
+                "without --as-stored, these are replaced by ones that only virsh console and virt-manager can reach: {}",
+                Text::join(self.replaced.iter(), ", ")
+            ));
+        }
+        all
+    }
+}
+
+/// Describes a display or a serial port that is reached without libvirt.
+fn outside_port(device: &Element) -> Option<Text> {
+    let kind = device.get("@type")?;
+    match &*device.name {
+        "graphics" if is_among(r"vnc spice", &kind) => {
+            let kind = kind.to_uppercase();
+            if let Some(path) = device.get("listen@socket").or(device.get("@socket")) {
+                return Some(t!("the {kind} display at {path}"));
+            }
+            if device.is("listen@type", "socket") || device.is("listen@type", "none") {
+                return None;
+            }
+            Some(match device.get("@port").filter(|port| port != "-1") {
+                Some(port) => t!("the {kind} display on port {port}"),
+                None => t!("the {kind} display on an automatic port"),
+            })
+        }
+        // libvirt lists the first serial port again, as a console.
+        "console" if device.is("target@type", "serial") => None,
+        "serial" | "console" if !LINES.contains(&&*kind) => {
+            let address = match device.get("source@service") {
+                Some(port) => format!("{kind}:{}:{port}", device.get("source@host").unwrap_or_default()),
+                None => device.get("source@path").unwrap_or(kind),
+            };
+            Some(t!("the serial port at {address}"))
+        }
+        _ => None,
+    }
+}
+
+/// Connects a serial port or a channel to a new pseudo-terminal.
+pub fn connect_to_pty(device: &mut Element) {
+    device.set("type", "pty");
+    device.remove(&["source", "log", "protocol"]);
+}
+
+/// Removes all host resources that the machine used.
+pub fn detach(domain: &mut Element, machine: &Machine) -> Detached {
     // libvirt regenerates these.
     domain.remove(&["genid", "seclabel", "resource"]);
     let mut gone: Vec<Element> = domain.children.extract_if(.., |e| !is_among(SETTINGS, &e.name)).collect();
@@ -68,8 +132,11 @@ pub fn detach(domain: &mut Element, machine: &Machine) -> Vec<String> {
     );
     let devices = domain.child("devices");
     devices.remove(&["emulator", "audio"]);
+    let replaced = devices.children.iter().filter_map(outside_port).collect();
+    // A drive stays, and loses its medium.
+    gone.extend(devices.children.iter().filter(|e| e.is("@device", "cdrom") && !e.all("source").is_empty()).cloned());
     gone.extend(devices.children.extract_if(.., |device| !detach_device(device, machine)));
-    gone.into_iter().map(|e| e.get("target@dev").unwrap_or(e.name)).collect()
+    Detached { removed: gone.into_iter().map(|e| e.get("target@dev").unwrap_or(e.name)).collect(), replaced }
 }
 
 /// Returns whether the device can stay.
@@ -79,17 +146,19 @@ fn detach_device(device: &mut Element, machine: &Machine) -> bool {
         "disk" if device.is("@device", "disk") => {
             return machine.disks.iter().any(|disk| device.is("target@dev", &disk.name));
         }
-        "disk" if device.is("@device", "cdrom") => device.remove(&["source", "backingStore"]),
+        "disk" if device.is("@device", "cdrom") => {
+            device.set("type", "file");
+            device.remove(&["source", "backingStore", "auth"]);
+        }
+        // It names one of the host's audio backends, which are removed.
+        "sound" => device.remove(&["audio"]),
         "interface" if is_among(r"network bridge direct user", &kind) => {
             device.remove(&["target", "script", "downscript"]);
         }
         "graphics" if is_among(r"vnc spice", &kind) => *device = screen(&kind),
         "channel" if kind == "unix" => device.remove(&["source", "log"]),
         "serial" | "console" | "channel" | "redirdev" if LINES.contains(&&*kind) => device.remove(&["source", "log"]),
-        "serial" | "console" => {
-            device.set("type", "pty");
-            device.remove(&["source", "log", "protocol"]);
-        }
+        "serial" | "console" => connect_to_pty(device),
         "rng" => return ["/dev/urandom", "/dev/random"].iter().any(|path| device.is("backend", path)),
         "tpm" if device.is("backend@type", "emulator") => {}
         name => return is_among(DEVICES, name) && device.all("source").is_empty() && !device.names_a_path(),

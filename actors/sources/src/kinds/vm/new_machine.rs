@@ -188,11 +188,7 @@ impl RestoredMachine {
             definition::plain(machine)
         };
         if !as_stored {
-            let gone = definition::detach(&mut domain, machine).join(", ");
-            if !gone.is_empty() {
-                self.warnings
-                    .push(t!("these components depend on the host and are kept only with --as-stored: {gone}"));
-            }
+            self.warnings.extend(definition::detach(&mut domain, machine).warnings());
             definition::renew_identity(&mut domain, &std::fs::read_to_string("/proc/sys/kernel/random/uuid")?);
         }
         if domain.is("@type", "kvm") && !has_kvm() {
@@ -204,7 +200,7 @@ impl RestoredMachine {
     }
 
     fn send(&self, verb: &str, domain: &Element) -> Result<()> {
-        self.domain.send(verb, domain, &WaitLimits::unstoppable(TIDY_S))
+        self.domain.send(&[verb], domain, &WaitLimits::unstoppable(TIDY_S))
     }
 
     fn ask(&self, verb: &str, args: &[&str]) -> Result<String> {

@@ -3,8 +3,11 @@
 //! Its definition comes from another node. So the machine gets no device or file of this host, unless the user has
 //! asked for that here with `--as-stored`. It keeps its UUID, its MAC addresses, its firmware and its TPM.
 
+pub(crate) mod retirement;
+pub(crate) mod trial;
+
 use std::fs::Permissions;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,9 +16,9 @@ use zoneward_model::records::Source;
 use zoneward_model::sources::names::is_name;
 use zoneward_sectors::fsx;
 use zoneward_zone::errors::WorkloadError;
-use zoneward_zone::home::mirrors::MirrorRecords;
 use zoneward_zone::util::log::chain;
 
+use super::definition::Detached;
 use super::{Result, definition, last_seen, read, remember};
 use crate::kinds::qemu::libvirt::LibvirtDomain;
 use crate::kinds::qemu::monitor::MachineAccess;
@@ -29,19 +32,53 @@ const PRESS_AGAIN: Duration = Duration::from_secs(5);
 /// The poll interval while a guest shuts down.
 const LOOK: Duration = Duration::from_millis(200);
 
+/// Returns the content of one of the backup's small files.
+type SmallFiles<'a> = Box<dyn Fn(&str) -> Result<Vec<u8>> + 'a>;
+
 /// A machine as a checkpoint or a mirror describes it.
 pub struct StandbyMachine<'a> {
     source: &'a Source,
     machine: Machine,
     /// Only a machine of libvirt has these.
     libvirt: Option<(LibvirtDomain, Element)>,
-    /// The parts of the definition that were removed, because they belong to the host.
-    detached: Vec<String>,
+    /// The parts of the definition that were removed or replaced, because they belong to the host.
+    detached: Detached,
+    file: SmallFiles<'a>,
     timeouts: WaitLimits,
 }
 
 fn timeouts(source: &Source) -> WaitLimits {
     WaitLimits::unstoppable(source.reading.limit_s.into())
+}
+
+/// Points a definition to the disks and the firmware in a folder, where they have the names of their backups.
+fn use_files_in(folder: &Path, xml: &mut Element, machine: &Machine) {
+    let disks = Vec::from_iter(machine.disks.iter().map(|disk| folder.join(disk.image())));
+    definition::set_disks(xml, machine, &disks, "raw");
+    for (unit, name) in FIRMWARE.iter().enumerate() {
+        if let Some(file) = machine.file(name) {
+            definition::set_firmware(xml, unit, &folder.join(name), file.format == "qcow2");
+        }
+    }
+}
+
+/// libvirt gives QEMU's user the disks and the variables, but neither their folder nor the firmware's code.
+fn open_to_qemu(folder: &Path, machine: &Machine) -> Result<()> {
+    let open = |path: &Path, mode| {
+        std::fs::set_permissions(path, Permissions::from_mode(mode)).map_err(WorkloadError::at(path))
+    };
+    open(folder, 0o711)?;
+    if machine.file(FIRMWARE[0]).is_some() {
+        open(&folder.join(FIRMWARE[0]), 0o644)?;
+    }
+    Ok(())
+}
+
+/// Gives the machine with this UUID the state of its TPM.
+fn put_tpm(domain: &LibvirtDomain, uuid: &str, state: &[u8]) -> Result<()> {
+    let path = domain.tpm_state(uuid);
+    let made = path.parent().map_or(Ok(()), |above| fsx::create_dir_all(above, 0o711));
+    made.and_then(|()| fsx::write_durably(&path, state, 0o600)).map_err(WorkloadError::at(&path))
 }
 
 /// Whether any disk of a machine is in a folder.
@@ -51,18 +88,18 @@ pub(super) fn runs_from(machine: &Machine, folder: &Path) -> bool {
 }
 
 impl<'a> StandbyMachine<'a> {
-    /// `file` returns the content of one of the backup's small files.
-    pub(crate) fn new(source: &'a Source, as_stored: bool, file: impl Fn(&str) -> Result<Vec<u8>>) -> Result<Self> {
+    pub(crate) fn new(source: &'a Source, as_stored: bool, file: SmallFiles<'a>) -> Result<Self> {
         let machine: Machine =
             serde_json::from_slice(&file(ABOUT)?).map_err(|e| WorkloadError::Failed(t!("{ABOUT:t}: {e}")))?;
         machine.check_names()?;
-        let mut standby = Self { source, machine, libvirt: None, detached: Vec::new(), timeouts: timeouts(source) };
+        let mut standby =
+            Self { source, machine, libvirt: None, detached: Detached::default(), file, timeouts: timeouts(source) };
         if let MachineAccess::Libvirt(domain) = MachineAccess::of(source) {
-            let mut xml = Element::parse(&String::from_utf8_lossy(&file(definition::FILE)?))?;
+            let mut xml = Element::parse(&String::from_utf8_lossy(&(standby.file)(definition::FILE)?))?;
             let has_generation = !xml.all("genid").is_empty();
             if !as_stored {
                 standby.detached = definition::detach(&mut xml, &standby.machine);
-                standby.detached.retain(|part| !source.excludes.contains(part));
+                standby.detached.removed.retain(|part| !source.excludes.contains(part));
             }
             if has_generation {
                 // A new id tells the guest that it may have gone back in time.
@@ -74,7 +111,8 @@ impl<'a> StandbyMachine<'a> {
     }
 
     pub fn in_folder(source: &'a Source, as_stored: bool, folder: &Path) -> Result<Self> {
-        Self::new(source, as_stored, |name| read(&folder.join(name)))
+        let folder = folder.to_owned();
+        Self::new(source, as_stored, Box::new(move |name| read(&folder.join(name))))
     }
 
     /// Why the live node would start the machine at boot, even after a takeover.
@@ -99,53 +137,20 @@ impl<'a> StandbyMachine<'a> {
         if !self.source.excludes.is_empty() {
             all.push(t!("excluded disks are not in the mirror: {}", self.source.excludes.join(", ")));
         }
-        if !self.detached.is_empty() {
-            let gone = self.detached.join(", ");
-            all.push(t!("these components depend on the host and are kept only with --as-stored: {gone}"));
-        }
+        all.extend(self.detached.warnings());
         all
     }
 
-    /// Why the machine could not be started on this node, from this folder.
-    pub fn obstacles(&self, folder: &Path) -> Vec<Text> {
-        let Some((domain, xml)) = &self.libvirt else { return Vec::new() };
-        let mut all = Vec::new();
-        if let Err(e) = self.find_obstacles(domain, xml, folder, &mut all) {
-            all.push(chain(&e));
-        }
-        all
-    }
-
-    fn find_obstacles(&self, domain: &LibvirtDomain, xml: &Element, folder: &Path, all: &mut Vec<Text>) -> Result<()> {
-        if let Some(taken) = self.taken_name(domain, xml)? {
-            all.push(t!("libvirt already has a virtual machine {taken}"));
-        }
-        let networks = domain.ask_host(&["net-list", "--name"], &self.timeouts)?;
-        let links = std::fs::read_to_string("/proc/self/net/dev")?;
-        for interface in xml.all("devices/interface") {
-            if let Some(network) = interface.get("source@network") {
-                if !networks.lines().any(|line| line.trim() == network) {
-                    all.push(t!("libvirt has no active network {network}"));
-                }
-            } else if let Some(link) = interface.get("source@bridge").or(interface.get("source@dev"))
-                && !links.lines().filter_map(|line| line.split_once(':')).any(|(name, _)| name.trim() == link)
-            {
-                all.push(t!("the bridge or network interface {link} does not exist"));
-            }
-        }
-        let is_closed =
-            |above: &&Path| above.metadata().is_ok_and(|found| found.uid() == 0 && found.mode() & 0o011 == 0);
-        if !domain.is_session
-            && let Some(closed) = folder.ancestors().skip(1).find(is_closed)
-        {
-            all.push(t!("QEMU does not run as root, and cannot enter {}", closed.display()));
-        }
-        // This fails without KVM, or if this host's QEMU is too old for the machine type.
-        let mut query = vec!["domcapabilities".to_owned()];
-        for (option, path) in [("virttype", "@type"), ("arch", "os/type@arch"), ("machine", "os/type@machine")] {
-            query.extend(xml.get(path).map(|value| format!("--{option}={value}")));
-        }
-        domain.ask_host(&Vec::from_iter(query.iter().map(String::as_str)), &self.timeouts).map(drop)
+    /// Why the machine could not be started on this node, from this folder. A trial start decides that.
+    pub fn obstacle(&self, home: &Path, folder: &Path) -> Option<Text> {
+        let (domain, xml) = self.libvirt.as_ref()?;
+        // The trial has a name and a UUID of its own.
+        let failure = match self.taken_name(domain, xml) {
+            Ok(Some(taken)) => return Some(t!("libvirt already has a virtual machine {taken}")),
+            Ok(None) => trial::run_unless_passed(self, (domain, xml), home, folder).err()?,
+            Err(e) => e,
+        };
+        Some(chain(&failure))
     }
 
     /// The machine's name or UUID, if libvirt has it already. Defining the machine would replace that other one.
@@ -180,35 +185,20 @@ impl<'a> StandbyMachine<'a> {
                 &self.machine,
             );
         };
-        let open = |path: &Path, mode| {
-            std::fs::set_permissions(path, Permissions::from_mode(mode)).map_err(WorkloadError::at(path))
-        };
         let is_defined = domain.exists(&self.timeouts)? && runs_from(&domain.machine(&self.timeouts)?, folder);
         if !is_defined {
             if let Some(taken) = self.taken_name(&domain, &xml)? {
                 return Err(WorkloadError::Exists(format!("vm://{taken}")));
             }
-            // libvirt gives QEMU's user the disks and the variables, but neither their folder nor the firmware's code.
-            open(folder, 0o711)?;
-            let disks = Vec::from_iter(self.machine.disks.iter().filter_map(|disk| disk.path.clone()));
-            definition::set_disks(&mut xml, &self.machine, &disks, "raw");
-            for (unit, name) in FIRMWARE.iter().enumerate() {
-                let Some(file) = self.machine.file(name) else { continue };
-                if unit == 0 {
-                    open(&file.path, 0o644)?;
-                }
-                definition::set_firmware(&mut xml, unit, &file.path, file.format == "qcow2");
-            }
-            domain.send("define", &xml, &self.timeouts)?;
+            open_to_qemu(folder, &self.machine)?;
+            use_files_in(folder, &mut xml, &self.machine);
+            domain.send(&["define"], &xml, &self.timeouts)?;
         }
         if let Some(stored) = self.machine.file(TPM)
             && !domain.runs(&self.timeouts)?
         {
             let uuid = xml.get("uuid").filter(|uuid| is_name(uuid)).ok_or_else(|| unexpected("virsh"))?;
-            let path = domain.tpm_state(&uuid);
-            let state = read(&stored.path)?;
-            let made = path.parent().map_or(Ok(()), |above| fsx::create_dir_all(above, 0o711));
-            made.and_then(|()| fsx::write_durably(&path, &state, 0o600)).map_err(WorkloadError::at(&path))?;
+            put_tpm(&domain, &uuid, &read(&stored.path)?)?;
         }
         Ok(())
     }
@@ -255,36 +245,6 @@ pub(crate) fn shut_down(domain: &LibvirtDomain, source: &Source) -> Result<()> {
             }
         }
         std::thread::sleep(LOOK);
-    }
-    Ok(())
-}
-
-/// Powers off a machine that has moved to another node, and removes it from libvirt. Its disks and its firmware's
-/// variables stay. Its definition and its TPM are saved in the state directory.
-pub(crate) fn retire(home: &Path, domain: &LibvirtDomain, source: &Source) -> Result<()> {
-    let timeouts = &timeouts(source);
-    if !domain.exists(timeouts)? {
-        return Ok(());
-    }
-    // A transient machine vanishes when it is powered off, and nothing may delay that.
-    let described = domain.machine(timeouts);
-    if domain.runs(timeouts)? {
-        domain.ask("destroy", &[], timeouts)?;
-    }
-    let machine = described?;
-    remember(home, source, Path::new(""), &machine)?;
-    let records = MirrorRecords::of(home, source.id);
-    // A later definition may lack devices that only this host has, so none replaces an earlier one.
-    let seq = source.mirrors.moves.last().map_or(0, |last| last.seq);
-    let save =
-        |name, content: &[u8]| records.save_former(&format!("{seq}-{name}"), content).map_err(std::io::Error::from);
-    save(definition::FILE, machine.definition.as_deref().unwrap_or_default().as_bytes())?;
-    if domain.exists(timeouts)? {
-        if let Some(tpm) = machine.file(TPM) {
-            save(TPM, &read(&tpm.path)?)?;
-        }
-        let options = ["--keep-nvram", "--managed-save", "--snapshots-metadata", "--checkpoints-metadata"];
-        domain.ask("undefine", &options, timeouts)?;
     }
     Ok(())
 }

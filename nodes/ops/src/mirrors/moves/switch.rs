@@ -63,6 +63,7 @@ pub fn switch(
     if !readable.is_empty() {
         MoveWaiter { sources: &readable, ..waiter }.back_up(deadline)?;
     }
+    request_trials(&waiter, &folders, &mut warnings)?;
     waiter.judge(&cx.newest_state(), how)?;
     waiter.mirrors(deadline)?;
 
@@ -117,6 +118,26 @@ fn check_new_device(
         }
     }
     Ok(warnings)
+}
+
+/// Begins a new turn for each machine of libvirt, in which the other node tries to start it again and reports the result.
+/// Adds the warnings about a definition that only the newest backup has.
+fn request_trials(
+    waiter: &MoveWaiter<'_, '_>,
+    folders: &[LiveFolder<'_>],
+    warnings: &mut Vec<Text>,
+) -> Result<(), Failure> {
+    let cx = waiter.cx;
+    for folder in folders.iter().filter(|folder| standby::is_of_libvirt(folder.source)) {
+        let state = change(cx, folder.id, MirrorChange::Hold {})?;
+        for warning in check_new_device(cx, &state, std::slice::from_ref(folder), waiter.to)? {
+            if !warnings.contains(&warning) {
+                (waiter.watch.say)(warning.clone());
+                warnings.push(warning);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The part of a switch in which the programs are stopped. The caller holds their locks.

@@ -11,6 +11,7 @@ use zoneward_model::sources::mirrors::{MirrorVersion, MoveReason};
 use zoneward_restore::mirror::moving::Readiness;
 use zoneward_restore::mirror::{MirrorTrees, UpdateTrail};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sources::standby;
 
 use super::{ASK, MoveWaiter, MovedSource, answers, not_moved};
 use crate::errors::{Failure, exit, table};
@@ -78,6 +79,9 @@ pub fn takeover(
         // The live node is lost, so an obstacle is only a warning here.
         let ready = Readiness::of(cx.home(), source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(portability::obstacle(&state, source, me, ready));
+        if !request.apply {
+            standby::forget_trial(cx.home(), source)?;
+        }
         let obstacle = images::obstacle(cx, source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(obstacle.map(|why| images::cannot_start(&state.label(me), &why)));
         planned.push(MovedSource { source: *id, path, version, moment_ms: None, suspect: None });

@@ -67,7 +67,8 @@ impl FolderKeeper {
         // This state directory may have missed a takeover that left it a quorum of its own.
         let mut is_in_doubt = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.is_live_on(self.me()));
         let mut fences = MirrorBackoff::new();
-        let mut is_fenced = false;
+        // Set once a machine that has moved is powered off. True if its definition is removed too.
+        let mut fenced: Option<bool> = None;
         let runs = running();
         self.each_tick(|_, source| {
             let may_run = self.may_run(&mut settings);
@@ -83,10 +84,14 @@ impl FolderKeeper {
             } else if !source.mirrors.is_started {
                 self.untold.lock().get_or_insert(None);
             }
-            is_fenced &= self.has_lost(source);
-            if self.has_lost(source) && !is_fenced {
+            let may_retire = standby::has_started(source);
+            if !self.has_lost(source) {
+                fenced = None;
+            } else if fenced.is_none_or(|is_retired| may_retire && !is_retired) {
                 fences.run(self, "remove a machine that has moved", || {
-                    is_fenced = self.fence(source)?;
+                    if self.fence(source)? {
+                        fenced = Some(may_retire);
+                    }
                     Ok(())
                 });
             }
@@ -112,13 +117,18 @@ impl FolderKeeper {
         standby::is_machine(source) && has_left && !source.is_live_on(me)
     }
 
-    /// `false` while a command holds the lock of the program.
+    /// Powers off a machine that has moved. Its definition stays until the new node has started it. `false` while a
+    /// command holds the lock of the program.
     fn fence(&self, source: &Source) -> Result<bool, Failure> {
         let lock = self.records.try_lock(MirrorLock::Program);
         if matches!(lock, Ok(None)) {
             return Ok(false);
         }
-        standby::retire(&self.home, source)?;
+        if standby::has_started(source) {
+            standby::retire(&self.home, source)?;
+        } else {
+            standby::fence(&self.home, source)?;
+        }
         Ok(true)
     }
 
