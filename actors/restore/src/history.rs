@@ -217,6 +217,11 @@ impl History {
         self.around(checkpoint, name, |_| true).iter().any(|branch| branch.covers(&at, is_dir))
     }
 
+    /// Whether a name is in a source that this node has or had.
+    pub fn is_own(&self, name: &[u8]) -> bool {
+        self.state().sources_ever().any(|source| source.is_on(self.me) && is_within(name, &source.path))
+    }
+
     fn state(&self) -> &State {
         &self.parts.state
     }

@@ -19,6 +19,7 @@ use zoneward_backup::work::checkpoint::{BackupRequest, backup};
 use zoneward_backup::work::offline_backup::write_records;
 use zoneward_model::planning::offline_backup::depart;
 use zoneward_model::records::{CheckpointKind, CheckpointState, State};
+use zoneward_restore::recover::pending_items::unrestored_sources;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -218,7 +219,8 @@ fn wanted(node: &RunningNode, private: &State) -> Vec<SourceId> {
         return Vec::new();
     }
     let is_own = |id: &SourceId| private.sources.get(id).is_some_and(|source| source.is_only_on(me));
-    due.into_iter().filter(is_own).collect()
+    let unrestored = unrestored_sources(node.cluster.home(), private);
+    due.difference(&unrestored).copied().filter(is_own).collect()
 }
 
 /// Makes an offline backup if one is due. After a try, the next one waits as long as the first did.

@@ -7,6 +7,7 @@
 
 pub mod backup_queue;
 pub mod calendar;
+pub mod unrestored;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,7 +76,7 @@ fn scheduled(node: &Arc<RunningNode>, nodes: &BTreeMap<NodeId, MachineLoad>) -> 
     let now_ms = node.cluster.time().now_ms;
     let dated = node.memory.dated(&state, now_ms);
     let able = backup_queue::able(nodes, &|id| backup_queue::fit(node, &state, id, OFF_MS));
-    calendar::due(dated.as_ref().unwrap_or(&state), now_ms, &able)
+    calendar::due(&unrestored::hide(node.cluster.home(), dated.as_ref().unwrap_or(&state)), now_ms, &able)
 }
 
 /// On the leader: begins the schedule that is due. Returns false if there is none, or if it waits.
@@ -94,6 +95,7 @@ pub(crate) fn begin_due(node: &Arc<RunningNode>, due: calendar::DueBackup) -> Re
     let calendar::DueBackup { name, after_ms, due_ms, mut sources } = due;
     let run = |checkpoint, sources| Command::RunSchedule { name: name.clone(), after_ms, due_ms, checkpoint, sources };
     let state = node.view();
+    let state = unrestored::hide(node.cluster.home(), &state);
     let mut companions = companions::of(&state, &sources);
     companions.retain(|source| !companions::has_own_schedule(&state, source) && !state.awaits_target(source));
     if companions.is_empty() {
@@ -139,6 +141,7 @@ const REPORT_FRESH_MS: u64 = 10_000;
 fn repair(node: &Arc<RunningNode>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::RepairPlan> {
     let state = node.view();
     let able = backup_queue::able(nodes, &|id| backup_queue::fit(node, &state, id, OFF_MS));
+    let state = unrestored::hide(node.cluster.home(), &state);
     node.memory.repairs(|r| calendar::repair(&state, &able, &r.tried))
 }
 

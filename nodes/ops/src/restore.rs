@@ -1,7 +1,7 @@
 //! A restore overwrites data that people care about, so a request must be checked before the first file is touched.
 //!
-//! [`CheckedRestore::new`] does that: it resolves the destination, and for a restore in place it refuses to mix the
-//! files of two nodes, or to treat a database or a bucket as a folder. The plan can then be previewed, or run.
+//! [`CheckedRestore::new`] does that: it resolves the destination, and for a restore in place it refuses to write the
+//! files of another node, or to treat a database or a bucket as a folder. The plan can then be previewed, or run.
 //!
 //! A command runs its [`CheckedRestore`] itself. REST and the console hand theirs to the node's restorer, which
 //! outlives them. Both paths end in one executor, which validates the [`destination`].
@@ -11,7 +11,9 @@ mod selection;
 use std::path::{Path, PathBuf};
 
 use zoneward_base::message::Text;
+use zoneward_model::records::MemberState;
 use zoneward_model::sources::partial_backups::RemainingFiles;
+use zoneward_model::sources::path_clashes::meet;
 use zoneward_restore::history::{History, SourceOrder};
 use zoneward_restore::planning::in_place;
 use zoneward_restore::safeguards::destination;
@@ -20,7 +22,7 @@ use zoneward_restore::{
     restore_by_source, sources_of,
 };
 use zoneward_sectors::extract::ExtractError;
-use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport};
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_sources::kinds::bucket::restore::{BucketRestore, KeyPreview, restore as restore_bucket};
@@ -212,8 +214,8 @@ fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<V
     Ok(all)
 }
 
-/// Names the sources of other nodes that a restore in place skips. Refuses if nothing else is there, or if the files of
-/// two nodes would go to one path.
+/// Names the sources of other nodes that a restore in place skips. Refuses if a path means only such sources, or if the
+/// files of two nodes would go to one path.
 fn check_devices(
     reporter: &dyn Reporter,
     zone: &Zone,
@@ -255,16 +257,40 @@ fn check_devices(
             reporter.warn(&text);
         }
     }
-    if choice.left.is_empty() || !wants_everything {
+    for path in paths.iter().filter(|path| *path != b"/") {
+        let has_own = choice.taken.iter().any(|held| meet(path, &held.name));
+        let is_meant = |held: &&HeldSource| within(path, &held.name) || (!has_own && within(&held.name, path));
+        if let Some(held) = choice.refused.iter().find(is_meant) {
+            return Err(of_other_node(zone, held));
+        }
+    }
+    let skipped = if wants_everything { &choice.left } else { &choice.refused };
+    if skipped.is_empty() {
         return Ok(());
     }
-    let left = listed(choice.left.iter().map(|h| &h.name));
+    let skipped = listed(skipped.iter().map(|h| &h.name));
     if choice.taken.is_empty() {
         return Err(Failure::new(table::DEVICE_NEEDED, "the checkpoint contains no sources from this node")
-            .help(t!("restore with --to DIR, or specify the sources to restore on this node: {left}")));
+            .help(t!("restore these on their own nodes, or with --to DIR: {skipped}")));
     }
-    reporter.say(&t!("sources of other nodes are restored in place only if you specify them: {left}"));
+    reporter.say(&t!("sources of other nodes are not restored in place on this node: {skipped}"));
     Ok(())
+}
+
+/// The refusal to restore the source of another node in place.
+fn of_other_node(zone: &Zone, held: &HeldSource) -> Failure {
+    let state = zone.state();
+    let nodes = state.source_ever(held.source).map(|source| source.nodes.clone()).unwrap_or_default();
+    let names = Text::join(nodes.iter().map(|id| state.label(*id)), ", ");
+    let is_present = |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.standing != MemberState::Faulty);
+    let help = if nodes.iter().any(is_present) {
+        t!("run this command on {names}, or restore with --to DIR; nothing was changed")
+    } else {
+        t!("restore with --to DIR, or first let this node replace the lost one: zoneward node replace OLD NEW")
+    };
+    Failure::new(table::SOURCE_OF_OTHER_DEVICE, t!("{} is a source on {names}", show_path(&held.path)))
+        .why("files are restored in place only on their own node")
+        .help(help)
 }
 
 /// Translates a restore's error. A disk that is not mounted gets help that fits a restore.

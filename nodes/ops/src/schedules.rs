@@ -4,10 +4,12 @@ pub mod limits;
 pub mod settings;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::backup_queue::fit_of;
 use zoneward_actors::roles::scheduler::calendar::{self, ScheduleStatus};
+use zoneward_actors::roles::scheduler::unrestored;
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::limits::NAME_LEN_MAX;
@@ -234,7 +236,11 @@ fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<Text> {
 }
 
 /// The status of all schedules. Without a daemon there are no reports, and all nodes count as idle.
-pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> BTreeMap<String, ScheduleStatus> {
+pub fn stands(
+    home: &Path,
+    state: &State,
+    reports: Option<&BTreeMap<NodeId, NodeReport>>,
+) -> BTreeMap<String, ScheduleStatus> {
     let loads = match reports {
         Some(reports) => {
             let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == NodeReadiness::Able);
@@ -242,7 +248,7 @@ pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> 
         }
         None => state.nodes.keys().map(|id| (*id, Default::default())).collect(),
     };
-    calendar::look(state, now_ms(), &loads)
+    unrestored::look(home, state, now_ms(), &loads)
 }
 
 /// The fields `state`, `at` (in ms) and `why` of a schedule in JSON.

@@ -63,7 +63,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
         }
     }
     let served = daemon::status(g)?;
-    let stands = schedules::stands(zone.state(), served.as_ref().map(|s| &s.reports));
+    let stands = schedules::stands(zone.home.dir(), zone.state(), served.as_ref().map(|s| &s.reports));
     out.json(&json(zone.state(), &stands));
     for line in lines(zone.state(), &stands) {
         out.answer(line);
@@ -102,7 +102,7 @@ pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) ->
     if old.is_none() && !others.is_empty() {
         out.say(t!("schedule {name} is new, and runs in addition to: {}", Text::join(others.iter(), ", ")));
     }
-    Ok(match schedules::stands(zone.state(), None).get(&name) {
+    Ok(match schedules::stands(zone.home.dir(), zone.state(), None).get(&name) {
         Some(ScheduleStatus::Next(at)) => t!("saved schedule {name}; it runs next on {}", local_time(*at)),
         _ => t!("saved schedule {name}"),
     })

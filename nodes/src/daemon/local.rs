@@ -14,8 +14,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span, debug, error_span};
-use zoneward_actors::calls::change_members;
 use zoneward_actors::calls::mandates::collect;
+use zoneward_actors::calls::{change_members, device_records};
 use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::{RunningNode, role_name};
@@ -117,6 +117,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/upgrade", web::post().to(upgrade))
         .route("/local/members", web::post().to(members))
         .route("/local/mandates", web::post().to(mandates))
+        .route("/local/records", web::post().to(records))
         .route("/local/notices", web::post().to(notices))
         .route("/local/console", web::post().to(console))
         .route("/local/people", web::post().to(people))
@@ -341,6 +342,16 @@ pub struct MandatesWanted {
 
 async fn mandates(shared: web::Data<LocalContext>, wanted: web::Json<MandatesWanted>) -> HttpResponse {
     done(on_node(&shared, move |node| node.with_majority(move |node| collect(node, &wanted.of, &wanted.voters))).await)
+}
+
+/// Exchanges the node records with the other nodes at once.
+async fn records(shared: web::Data<LocalContext>) -> HttpResponse {
+    let exchanged = on_node(&shared, |node| {
+        // The reports say which nodes have other records.
+        node.reports();
+        device_records::exchange(node)
+    });
+    done(exchanged.await)
 }
 
 /// Exchanges the notification channels with the other nodes at once. Returns those that took part.

@@ -24,7 +24,7 @@ use zoneward_sources::sanity::noted_back;
 use zoneward_zone::device_records::{DeviceLoss, DeviceRecords, LostItem};
 use zoneward_zone::errors::ZoneError;
 
-use self::inheritance::LostNodes;
+use self::inheritance::{LostNodes, successor_of};
 pub(super) use self::signed::InheritedConsent;
 use self::signed::SignedSettings;
 
@@ -132,6 +132,7 @@ pub(super) fn after_recovery(
             None => !loss.sources.is_empty() && loss.sources.iter().all(|source| comes_to_new_node(state, *source)),
         };
         loss.heir = if is_replaced { Some(node) } else { None };
+        loss.incoming_heir = None;
         loss.is_awaited = state.nodes.get(&id).is_some_and(|device| device.standing != MemberState::Standby);
         all.insert(id, loss);
     }
@@ -198,14 +199,57 @@ pub fn note_loss(here: ReadingDevice<'_>, device: NodeId, answers: bool) -> Resu
     })?)
 }
 
+/// Records the node that is about to get the sources of a lost one. They await their restore as soon as they move.
+pub fn note_incoming_successor(home: &Path, lost: NodeId, heir: NodeId) -> Result<(), ZoneError> {
+    Ok(DeviceRecords::edit(home, |all| {
+        let loss = all.loss_mut(lost);
+        if loss.heir.is_none() {
+            loss.incoming_heir = Some(heir);
+        }
+    })?)
+}
+
 /// Records the node that has replaced a lost one.
 pub fn note_successor(home: &Path, lost: NodeId, heir: NodeId) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(home, |all| {
         let loss = all.loss_mut(lost);
         if loss.heir.is_none() {
             loss.heir = Some(heir);
+            loss.incoming_heir = None;
         }
     })?)
+}
+
+/// Whether a node has replaced a lost one, or the successor of that one.
+pub fn replaces(state: &State, records: &DeviceRecords, node: NodeId, lost: NodeId) -> bool {
+    records.loss(lost).and_then(|loss| successor_of(state, records, loss)) == Some(node)
+}
+
+/// The sources whose content was lost with a node, and is still on the list. No backup of them begins by itself.
+pub fn unrestored_sources(home: &Path, state: &State) -> BTreeSet<SourceId> {
+    // The scheduler asks often, and mostly the state alone shows that there are none.
+    if !state.sources.values().any(may_be_unrestored) {
+        return BTreeSet::new();
+    }
+    unrestored_by(state, &DeviceRecords::read(home))
+}
+
+/// False if a node of the source has backed it up, or if it can get its content from a mirror.
+fn may_be_unrestored(source: &Source) -> bool {
+    source.mirrors.is_empty() && !source.grounds.keys().any(|reader| source.is_on(*reader))
+}
+
+fn unrestored_by(state: &State, records: &DeviceRecords) -> BTreeSet<SourceId> {
+    let mut all = BTreeSet::new();
+    // Signatures decide only the kind of such a row.
+    for row in rows_of(state, records, &SignedSettings::default()) {
+        if let LostItem::Content(id) = row.item
+            && state.sources.get(&id).is_some_and(may_be_unrestored)
+        {
+            all.insert(id);
+        }
+    }
+    all
 }
 
 fn owner_of(state: &State) -> [u8; 32] {

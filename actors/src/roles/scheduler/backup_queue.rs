@@ -17,7 +17,7 @@ use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::now_ms;
 
-use super::{calendar, heard, leads, try_propose};
+use super::{calendar, heard, leads, try_propose, unrestored};
 use crate::node::machine_load::MachineLoad;
 use crate::node::{NodeReport, RunningNode};
 
@@ -87,6 +87,7 @@ pub(super) fn is_due(node: &Arc<RunningNode>) -> bool {
     if !let_go_any(node, &state).is_empty() {
         return true;
     }
+    let state = unrestored::hide(node.cluster.home(), &state);
     if backup_queue::following(&state, &seen, false).is_some() {
         return true;
     }
@@ -108,6 +109,7 @@ pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         return Ok(propose_all(commands, |c| node.propose(c))?.any_accepted);
     }
     let seen = |id| fit(node, &state, id, OFF_MS);
+    let state = unrestored::hide(node.cluster.home(), &state);
     let next = backup_queue::following(&state, &seen, false);
     let Some(next) = next.or_else(|| returned(node, &state, &seen)) else { return Ok(false) };
     let FollowUpCheckpoint { sources, kind: checkpoint_kind, allow_empty } = next;

@@ -14,6 +14,7 @@ use zoneward_backup::journal::tidy::{is_settled, tidy};
 use zoneward_model::commands::Command;
 use zoneward_model::records::{CheckpointKind, State};
 use zoneward_model::sources::continuous::FOLD;
+use zoneward_restore::recover::pending_items::unrestored_sources;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SourceId, TargetId};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
@@ -185,6 +186,10 @@ impl Compaction<'_> {
             return BTreeSet::new();
         }
         due.retain(is_free);
+        if !due.is_empty() {
+            let unrestored = unrestored_sources(self.node.cluster.home(), &state);
+            due.retain(|id| !unrestored.contains(id));
+        }
         due
     }
 

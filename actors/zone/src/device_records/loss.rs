@@ -18,6 +18,9 @@ pub struct DeviceLoss {
     pub is_awaited: bool,
     /// The node that has replaced it.
     pub heir: Option<NodeId>,
+    /// The node to which its sources are being moved, until that is done and it is the `heir`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incoming_heir: Option<NodeId>,
     pub sources: BTreeSet<SourceId>,
     /// The names of other nodes that have backed up one of its workloads.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -101,6 +104,7 @@ impl DeviceLoss {
             (Some(one), Some(another)) => Some(one.max(another)),
             (one, another) => one.or(another),
         };
+        self.incoming_heir = if self.heir.is_some() { None } else { self.incoming_heir.max(other.incoming_heir) };
         self.settled.append(&mut other.settled);
         for (source, at_ms) in other.ruined_ms {
             let known_ms = self.ruined_ms.entry(source).or_default();

@@ -167,7 +167,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
             .collect(),
         levels,
         troubles,
-        stands: zoneward_ops::schedules::stands(&state, Some(&reports)),
+        stands: zoneward_ops::schedules::stands(&api.home, &state, Some(&reports)),
         outlooks,
         now_ms,
     };

@@ -290,7 +290,7 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusSnapshot, all: b
         ));
     }
     if let Some(status) = served {
-        for (name, stands) in zoneward_ops::schedules::stands(state, Some(&status.reports)) {
+        for (name, stands) in zoneward_ops::schedules::stands(zone.home.dir(), state, Some(&status.reports)) {
             out.push(t!("schedule {name}: {}", schedule::text(&stands)));
         }
     }

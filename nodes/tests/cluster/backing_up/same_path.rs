@@ -187,12 +187,15 @@ fn restore(h: &House) {
     h.ok(LAPTOP, "restore latest nas:@ --to %/part");
     assert_eq!(names(&h.zone.path("part")), ["nas:"]);
     fs::remove_file(h.disk(NAS).join("who")).unwrap();
-    h.says(0, NAS, "restore latest --in-place", "only if you specify them: laptop:@");
+    h.says(0, NAS, "restore latest --in-place", "not restored in place on this node: laptop:@");
     h.has("%/disk0", "nas");
     h.says(2, NAS, "restore latest @ laptop:@ --in-place", "ZW-1426");
     h.says(2, LAPTOP, "restore 1 --in-place", "ZW-1426");
-    h.ok(NAS, "restore latest laptop:@ --in-place --delete");
-    h.has("%/disk0", "laptop");
+    for line in ["restore latest laptop:@ --in-place --delete", "restore laptop:@/who", "restore laptop:@/who -n"] {
+        h.says(4, NAS, line, "run this command on laptop");
+    }
+    h.has("%/disk0", "nas");
+    fs::write(h.disk(NAS).join("who"), "edited").unwrap();
     h.says(0, NAS, "rollback latest --apply", "laptop:@ is left unchanged");
     h.has("%/disk0", "nas");
 }
@@ -200,6 +203,7 @@ fn restore(h: &House) {
 fn remove(h: &House) {
     h.says(0, NAS, "node replace laptop nas", "laptop:@ was not moved");
     assert_eq!(h.ok(NAS, "cat latest laptop:@/who"), "laptop");
+    h.says(4, NAS, "restore laptop:@/who", "ZW-1422");
     h.ok(NAS, "source remove @");
     h.says(1, NAS, "source remove @", "ZW-1408");
     h.ok(NAS, "source remove laptop:@");

@@ -7,11 +7,13 @@ use serde_json::json;
 use zoneward::daemon::client::DaemonClient;
 use zoneward_zone::device_records::DeviceRecords;
 
-use crate::support::{Bench, Terminal, Zone, assert_same, fill_round, letters, target_server, text, words_in};
+use crate::support::{
+    Bench, Terminal, Zone, assert_same, ends, fill_round, letters, target_server, text, until, words_in,
+};
 
 /// Waits until the records on the first device have the consent to so many sources, as they are now.
 fn await_consent(zone: &Zone, sources: usize) {
-    crate::support::until("the records have all consent", || {
+    until("the records have all consent", || {
         let state = DaemonClient::connect(&zone.home(0)).unwrap().state(None).unwrap().unwrap();
         let records = DeviceRecords::read(&zone.home(0));
         let owner = state.zone.as_ref()?.owner_signer()?;
@@ -50,20 +52,18 @@ fn the_paper_alone_brings_two_computers_back() {
     let has = |zone: &Zone, i, kind: &str| {
         zone.json(i, &["status"])["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == kind)
     };
-    crate::support::until("the kit is found wanting", || has(&zone, 1, "login-unprinted").then_some(()));
+    until("the kit is found wanting", || has(&zone, 1, "login-unprinted").then_some(()));
 
     let kit = zone.home(0).join("recovery-kit.html");
     let words = words_in(&kit);
     let printed =
         zone.command(0, &["key", "show-recovery", "--same-words"]).env("ZONEWARD_PASSPHRASE", &words).output();
     assert!(printed.unwrap().status.success());
-    crate::support::until("both know of the new kit", || {
-        (0..2).all(|i| !has(&zone, i, "login-unprinted")).then_some(())
-    });
+    until("both know of the new kit", || (0..2).all(|i| !has(&zone, i, "login-unprinted")).then_some(()));
     let paper = fs::read_to_string(&kit).unwrap();
     let between = |from, to| paper.rsplit_once(from).unwrap().1.split_once(to).unwrap().0;
     let (login, fingerprint) = (between("<pre>", "</pre>"), between("print\">", "</p>"));
-    crate::support::until("the server has the newest backup", || {
+    until("the server has the newest backup", || {
         (zone.json(0, &["status"])["last_checkpoint"]["published"] == true && !has(&zone, 0, "copies-missing"))
             .then_some(())
     });
@@ -122,7 +122,7 @@ fn the_paper_alone_brings_two_computers_back() {
     zone.ok(3, &["backup", sources[1].to_str().unwrap()]);
     assert!(sources.iter().all(|source| source.with_extension("ran").exists()));
     assert_eq!(zone.json(3, &["status"])["sources"], 2);
-    crate::support::until("the list is empty on the first one too", || (!has(&zone, 2, "not-back")).then_some(()));
+    until("the list is empty on the first one too", || (!has(&zone, 2, "not-back")).then_some(()));
 }
 
 #[test]
@@ -141,13 +141,72 @@ fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
     assert_eq!(list(&zone, 0), json!(["not-back/laptop#device"]));
 
     let (code, mut invite) = zone.invite(0, "laptop", &["--as", "laptop"]);
-    crate::support::ends(&zone.run(2, &["join", "--restore", &code]), 0, "nothing is left");
+    ends(&zone.run(2, &["join", "--restore", &code]), 0, "nothing is left");
     assert!(invite.wait().unwrap().success());
     assert_same(&letters.with_extension("before"), &letters);
     zone.start(2);
     zone.ok(2, &["backup"]);
-    crate::support::until("both lists are empty", || [0, 2].iter().all(|i| list(&zone, *i) == json!([])).then_some(()));
+    until("both lists are empty", || [0, 2].iter().all(|i| list(&zone, *i) == json!([])).then_some(()));
     assert_eq!(zone.nodes(0).len(), 2);
+}
+
+/// Backs up a new folder with one file on a node.
+fn backed_up_on(zone: &Zone, i: usize, name: &str) -> String {
+    let folder = zone.path("home").join(name);
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("note"), name).unwrap();
+    zone.ok(i, &["backup", folder.to_str().unwrap()]);
+    folder.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn files_go_back_in_place_only_on_their_own_node_or_its_successor() {
+    let mut zone = Zone::two("laptop").apart();
+    let [own, theirs, removed] =
+        [(0, "own"), (1, "theirs"), (1, "removed")].map(|(i, name)| backed_up_on(&zone, i, name));
+    zone.ok(1, &["source", "remove", &removed]);
+    zone.catch_up(0, 1);
+    let home = zone.path("home");
+    fs::remove_dir_all(&home).unwrap();
+    let restore = |zone: &Zone, path: &str| zone.run(0, &["restore", "3", path, "--in-place"]);
+    ends(&restore(&zone, &theirs), 4, "run this command on laptop");
+    ends(&zone.run(0, &["restore", &format!("{theirs}/note")]), 4, "ZW-1422");
+    assert!(!home.exists());
+    for around in [home.to_str().unwrap(), "/"] {
+        ends(&restore(&zone, around), 0, "not restored in place on this node");
+    }
+    assert!(Path::new(&own).exists() && !Path::new(&theirs).exists());
+
+    zone.kill(1);
+    zone.ok(0, &["node", "mark-faulty", "laptop"]);
+    ends(&restore(&zone, &theirs), 4, "zoneward node replace");
+    let me = zone.nodes(0).iter().find(|n| n["this"] == true).unwrap()["id"].as_str().unwrap().to_owned();
+    zone.ok(0, &["node", "replace", "laptop", &me]);
+    for folder in [&theirs, &removed] {
+        ends(&restore(&zone, folder), 0, "restored 1 file");
+    }
+}
+
+#[test]
+fn a_missed_backup_waits_until_the_successor_has_restored_the_source() {
+    let mut zone = Zone::two("laptop").apart();
+    let [office, work] = [(0, "office"), (1, "work")].map(|(i, name)| backed_up_on(&zone, i, name));
+    await_consent(&zone, 2);
+    zone.kill(1);
+    fs::remove_dir_all(&work).unwrap();
+    ends(&zone.run(0, &["backup"]), 0, "laptop is offline");
+    zone.join(2, "new");
+    zone.ok(2, &["node", "replace", "laptop", "new"]);
+
+    let state = || DaemonClient::connect(&zone.home(0)).unwrap().state(None).unwrap().unwrap();
+    let source = state().sources.values().find(|source| source.path == work.as_bytes()).unwrap().id;
+    let tries = || state().history().filter(|checkpoint| checkpoint.reads().any(|id| id == source)).count();
+    // The leader has had its chance by the time that it has closed another backup.
+    zone.ok(0, &["backup", &office]);
+    assert_eq!(tries(), 1);
+    zone.ok(2, &["recover", "--rest", "--yes"]);
+    until("the missed backup is made", || (tries() == 2).then_some(()));
+    assert!(state().checkpoints.values().flat_map(|checkpoint| &checkpoint.refused).all(|refusal| refusal.was_away()));
 }
 
 #[test]

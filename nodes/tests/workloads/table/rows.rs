@@ -54,19 +54,11 @@ fn is_refused_if_emptied_or_exchanged(it: &Fixture<'_>) {
 }
 
 fn waits_until_it_is_back(it: &Fixture<'_>) {
-    // The daemon begins the first backup of a continuous source by itself.
-    let is_refused = |on: &str| {
-        if it.is_continuous {
-            until("the refusal", || it.sh.trouble("source-refused"));
-        } else {
-            it.types(&format!("{on} {REFUSED}"));
-        }
-    };
     let stored = it.latest();
     it.types("fresh");
     it.burn();
     let up = daemon(it.sh);
-    is_refused("");
+    it.types(REFUSED);
     assert_eq!(it.latest(), stored);
     drop(up);
     it.shows_first("back; zoneward backup; look");
@@ -78,7 +70,6 @@ fn waits_until_it_is_back(it: &Fixture<'_>) {
     it.reset();
     let pair = it.pair();
     it.types(&format!("on_other zoneward node replace {} other --keep; half; on_other allow", pair.first_id));
-    is_refused("on_other");
     it.types(&format!(r#"on_other {REFUSED}; on_other zoneward backup "$SOURCE" --allow-empty"#));
 }
 

@@ -34,9 +34,9 @@ fn is_still_corrupted(state: &State, source: SourceId, back_ms: u64) -> bool {
 }
 
 /// The node that now replaces a lost one. A successor may have been lost in turn.
-fn successor_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a DeviceLoss) -> Option<NodeId> {
+pub(super) fn successor_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a DeviceLoss) -> Option<NodeId> {
     for _ in 0..records.0.len() {
-        match loss.heir? {
+        match loss.heir.or(loss.incoming_heir)? {
             heir if state.nodes.contains_key(&heir) => return Some(heir),
             heir => loss = records.loss(heir)?,
         }

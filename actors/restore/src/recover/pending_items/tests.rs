@@ -179,3 +179,22 @@ fn a_mirror_needs_its_path_signed_by_a_device_that_has_left() {
     records.loss_mut(LAPTOP).mirrors.get_mut(&PHOTOS).unwrap().path = "/etc".into();
     assert!(listed(&state, &records).contains(&"UnsignedMirror /etc".to_owned()));
 }
+
+#[test]
+fn a_source_is_unrestored_from_its_move_until_it_is_settled_or_backed_up() {
+    let (mut state, mut records) = (house(), DeviceRecords::default());
+    *records.loss_mut(NAS) = DeviceLoss { incoming_heir: Some(HEIR), ..DeviceLoss::of(&state, NAS) };
+    join(&mut state, HEIR, "new");
+    assert_eq!(unrestored_by(&state, &records), [].into());
+    state.sources.values_mut().for_each(|source| source.nodes = vec![HEIR]);
+    assert_eq!(unrestored_by(&state, &records), [DATABASE].into(), "the folder comes from its mirror");
+
+    let mut backed_up = state.clone();
+    backed_up.sources.get_mut(&DATABASE).unwrap().grounds.insert(HEIR, Default::default());
+    assert_eq!(unrestored_by(&backed_up, &records), [].into());
+    records.settle(&LostItem::Content(DATABASE), |_, _| true);
+    assert_eq!(unrestored_by(&state, &records), [].into());
+
+    let (state, records) = after_fire();
+    assert_eq!(unrestored_by(&state, &records), [DATABASE].into(), "the recovery itself restores the folder");
+}

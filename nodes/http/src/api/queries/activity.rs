@@ -324,7 +324,7 @@ pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<Activi
         holds: WorkHolds::of(api, &state, &reports),
         jobs: jobs::all(api),
         other_steps,
-        schedules: schedules::all(&state, &reports),
+        schedules: schedules::all(api, &state, &reports),
         days: days(api, &state, count).await?,
         past: lines.into_iter().map(view).collect(),
         older: skip.checked_add(LINES).filter(|next| *next < all),

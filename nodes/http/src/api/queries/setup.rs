@@ -103,7 +103,7 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
         sources: sources(api, &state),
         targets,
         nodes,
-        schedules: schedules::all(&state, &reports),
+        schedules: schedules::all(api, &state, &reports),
         limits: state.policy.limits.clone(),
         rules: state.policy.retention.clone(),
         can_drill: state.sources.values().any(Source::takes_drills),

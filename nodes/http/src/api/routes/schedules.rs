@@ -133,8 +133,8 @@ pub struct LimitView {
 }
 
 /// All schedules, by name.
-pub fn all(state: &State, reports: &NodeReports) -> Vec<ScheduleView> {
-    let stands = ops::stands(state, Some(reports));
+pub fn all(api: &Api, state: &State, reports: &NodeReports) -> Vec<ScheduleView> {
+    let stands = ops::stands(&api.home, state, Some(reports));
     state.policy.schedules.iter().map(|(name, s)| view(name, s, stands.get(name))).collect()
 }
 
@@ -170,7 +170,7 @@ pub fn view(name: &str, s: &Schedule, stands: Option<&ScheduleStatus>) -> Schedu
 pub async fn schedules(api: web::Data<Api>, req: HttpRequest, q: web::Query<PageParams>) -> HttpResult {
     let state = api.view(q.min_revision).await?;
     let reports = api.reports().await?;
-    let stands = ops::stands(&state, Some(&reports));
+    let stands = ops::stands(&api.home, &state, Some(&reports));
     let all = &state.policy.schedules;
     let (names, next) = q.of(|after: Option<String>| {
         all.keys().filter(move |n| after.as_ref().is_none_or(|a| *n > a)).map(|n| (n.clone(), n))
@@ -190,12 +190,19 @@ pub async fn schedule(
 ) -> HttpResult {
     let state = api.view(q.min_revision).await?;
     let reports = api.reports().await?;
-    show(&req, &state, &reports, &path, StatusCode::OK)
+    show(&api, &req, &state, &reports, &path, StatusCode::OK)
 }
 
-fn show(req: &HttpRequest, state: &State, reports: &NodeReports, name: &str, status: StatusCode) -> HttpResult {
+fn show(
+    api: &Api,
+    req: &HttpRequest,
+    state: &State,
+    reports: &NodeReports,
+    name: &str,
+    status: StatusCode,
+) -> HttpResult {
     let s = known(state, name)?;
-    let view = view(name, s, ops::stands(state, Some(reports)).get(name));
+    let view = view(name, s, ops::stands(&api.home, state, Some(reports)).get(name));
     let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/schedules/{}", segment(name)));
     reply::with_status(req, status, state.revision, Some(&edit_conflicts::of_schedule(name, Some(s))), &view, location)
 }
@@ -220,7 +227,7 @@ pub async fn put_schedule(
     let basis = (is_known || req.headers().contains_key(IF_MATCH)).then_some(ChangeBasis::IfMatch(&req));
     let state = actions::schedules::put(&api, of_token(&api, &req), &name, basis, body.into_inner()).await?;
     let status = if is_known { StatusCode::OK } else { StatusCode::CREATED };
-    show(&req, &state, &api.reports().await?, &name, status)
+    show(&api, &req, &state, &api.reports().await?, &name, status)
 }
 
 /// Removes a schedule; its backups stay.

@@ -26,11 +26,12 @@ use zoneward_ops::nodes::roster::LastMomentsPolicy;
 use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::sources::hand_over;
 use zoneward_ops::text::units::show_path;
-use zoneward_restore::recover::pending_items::{note_loss, note_successor};
+use zoneward_restore::recover::pending_items::{note_incoming_successor, note_loss, note_successor};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::ReadingDevice;
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
+use zoneward_zone::util::log::dropped;
 use zoneward_zone::util::paths::is_within;
 
 use super::confirm::{complete, owner_if_there};
@@ -202,6 +203,9 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
     let own: Vec<Source> = zone.state().sources.values().filter(|s| s.is_on(new)).cloned().collect();
     let label = zone.state().label(new);
     note_loss(ReadingDevice::of(zone), old, true)?;
+    note_incoming_successor(zone.home.dir(), old, new)?;
+    // The leader would otherwise begin a missed backup of each source as soon as it has moved.
+    dropped("send the node records to the other nodes", daemon::post(g, "/local/records", &()));
     let names = DeviceRecords::read(zone.home.dir()).loss(old).map(|loss| loss.names.clone()).unwrap_or_default();
     for (name, path) in names {
         if let Some(mapping) = zone.state().policy.names.get(&name)

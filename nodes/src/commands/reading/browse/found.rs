@@ -81,9 +81,13 @@ pub fn by_file(
             Some(seq) if chosen.len() == 1 => format!("{seq}:"),
             _ => String::new(),
         };
-        let place = if on.is_empty() { "" } else { " --in-place" };
-        let command = t!("zoneward restore {on}{}{place}", next_commands::path(&item.name));
-        out.say(t!("to restore a file to its original location: {command}"));
+        let command = |place: &str| t!("zoneward restore {on}{}{place}", next_commands::path(&item.name));
+        if history.is_own(&item.name) {
+            let command = command(if on.is_empty() { "" } else { " --in-place" });
+            out.say(t!("to restore a file to its original location: {command}"));
+        } else {
+            out.say(t!("to restore a file of another node into a folder: {}", command(" --to DIR")));
+        }
     }
     Ok(rows.len() as u64)
 }
