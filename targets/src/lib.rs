@@ -10,11 +10,13 @@
 //! | `limits`, `errors`, `url`, `marker` | limits; errors; the URL of a target, and the file that holds its id |
 //! | `target` | the trait that every store implements |
 //! | `protocol`, `transfer::tls` | the messages and the TLS parts that our own server and its client share |
+//! | `http_client` | the rules for proxies and certificates, for all HTTP clients of the program |
 //! | `input_file`, `credentials` + `code` | files that a person names; a target's secrets; a target as a text |
 //! | `transfer::rate_limit`, `named` | rate limits and cancellation; the wrapper that applies them, or adds the URL to errors |
 //! | `transfer::runtime`, `transfer::xml`, `transfer::error_text`, `provider` | the tokio runtime; a store's XML and error texts; rules of hosted stores |
 //! | `remote_client`, `adapters::rclone` | the trait for reading another computer's files; rclone as a child process |
 //! | `transfer::net`, `transfer::read_ahead` | HTTP with retries and timeouts, and uploads in parts; prefetching |
+//! | `setup` | undoes the setup of a target that is refused |
 //! | `journal`, `deleted_files` | journals as files; a view of a target with the deleted files that it still keeps |
 //! | `adapters::directory`, `adapters::disk`, `adapters::s3`, `adapters::webdav`, `adapters::sftp`, `adapters::server_client`, `adapters::lent` | the adapters |
 //! | `server` | our own target server |
@@ -38,6 +40,7 @@ pub mod conformance;
 mod credentials;
 mod deleted_files;
 mod errors;
+pub mod http_client;
 pub mod input_file;
 mod journal;
 pub mod limits;
@@ -49,6 +52,7 @@ mod provider;
 pub mod remote;
 mod remote_client;
 pub mod server;
+mod setup;
 mod target;
 mod transfer;
 mod url;
@@ -65,8 +69,9 @@ pub use credentials::{Credentials, CredentialsError};
 pub use deleted_files::{DeletedFilesUnavailable, KeptSector, UndeletedTarget};
 pub use errors::{Op, TargetError, TargetRetry};
 pub use marker::{ExistingTargetPolicy, NAME as MARKER_NAME, render as marker_text};
-pub use opening::{caveat, create, open, open_knowing, open_share};
+pub use opening::{caveat, create, open, open_knowing, open_share, survey};
 pub use provider::StorageProvider;
+pub use setup::LocationSurvey;
 pub use target::{
     BeginOptions, Capabilities, Connection, IncomingSector, JournalSupport, Journals, ObjectName, OperatorOffer,
     ParityWork, Protection, ProtectionReport, RangeStream, ReadAccess, RepairedFile, SectorListing, Target,

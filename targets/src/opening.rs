@@ -3,11 +3,15 @@
 use zoneward_base::ids::TargetId;
 
 use crate::adapters::directory::DirectoryTarget;
+use crate::adapters::directory::setup::DirectorySetup;
 use crate::adapters::disk::DiskTarget;
 use crate::adapters::rclone;
 use crate::adapters::s3::S3Target;
+use crate::adapters::s3::setup::BucketSetup;
 use crate::adapters::server_client::ServerTarget;
+use crate::adapters::sftp::setup::SftpSetup;
 use crate::adapters::sftp::{self, SftpTarget};
+use crate::adapters::webdav::setup::DavSetup;
 use crate::adapters::webdav::{self, WebDavTarget};
 use crate::credentials::Credentials;
 use crate::deleted_files::{DeletedFilesUnavailable, UndeletedTarget, VersionedStore};
@@ -15,6 +19,7 @@ use crate::errors::{Op, TargetError};
 use crate::marker::ExistingTargetPolicy;
 use crate::named::named;
 use crate::provider::StorageProvider;
+use crate::setup::LocationSurvey;
 use crate::target::Target;
 use crate::url::Url;
 
@@ -77,6 +82,20 @@ pub fn create(
             Ok(named(WebDavTarget::create_with(webdav::DavClient::of_rclone(url, Op::CreateTarget)?, id, existing)?))
         }
     }
+}
+
+/// Notes what a location holds, so that a [`create`] can be undone. It writes nothing, and fails if the location cannot
+/// be listed. `None` for a target server, which needs no setup and lets no client delete key files.
+pub fn survey(url: &Url, credentials: Option<&Credentials>) -> Result<Option<LocationSurvey>, TargetError> {
+    let survey = match url {
+        Url::File(path) => LocationSurvey::of(DirectorySetup::new(path)?),
+        Url::S3(url) => LocationSurvey::of(BucketSetup::new(url, credentials)?),
+        Url::WebDav(url) => LocationSurvey::of(DavSetup::new(webdav::DavClient::new(url, credentials)?)?),
+        Url::Sftp(url) => LocationSurvey::of(SftpSetup::new(url, credentials)?),
+        Url::Rclone(url) => LocationSurvey::of(DavSetup::new(webdav::DavClient::of_rclone(url, Op::CreateTarget)?)?),
+        Url::Server(_) => return Ok(None),
+    };
+    survey.map(Some)
 }
 
 /// A warning to show before a person relies on a target. `None` if there is none, or the target does not answer.

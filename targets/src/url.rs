@@ -110,7 +110,8 @@ pub enum UrlError {
     #[error("the path of the URL must not contain ..")]
     Climbs,
     #[error(
-        "this URL does not accept this query; an s3 URL may end with ?region=NAME, and a URL must not contain secrets"
+        "this URL does not accept this query; an s3 URL may have region=NAME and addressing=domain, and a URL \
+         must not contain secrets"
     )]
     UnknownQuery,
     #[error("this URL must not have a fragment; write %23 for a # in a name")]

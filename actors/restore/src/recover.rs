@@ -43,7 +43,8 @@ pub use reunite::ReunitedZone;
 pub use revert::revert_prunes;
 pub use search_result::{FoundState, SearchNote, StaleStateReason};
 pub(crate) use state_trust::EXPORT_NAME;
-pub use zones::{ZoneOnTarget, is_owners, replaced_keys, zones_on};
+pub use zones::{is_owners, replaced_keys};
+pub use zoneward_zone::storage::stored_zones::{ZoneOnTarget, zones_on};
 
 #[messages]
 #[derive(Debug, thiserror::Error)]

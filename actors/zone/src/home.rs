@@ -5,7 +5,7 @@
 //! zone, nor on a file system that lets others read its keys.
 
 pub mod allowlist;
-pub(crate) mod failed_init;
+mod failed_init;
 pub mod files;
 mod json_file;
 pub mod kit_proof;

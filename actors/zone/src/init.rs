@@ -2,10 +2,11 @@
 //!
 //! A half-made zone would take backups that nobody can recover. So the state is built under a temporary name, and one
 //! rename makes the zone exist, after the recovery words are safe. A failure before that undoes the state directory and
-//! the target folders. Keys that may have been used are never deleted, and a target with another zone's data is only
-//! ever shared.
+//! the targets. Keys that may have been used are never deleted.
 
-use std::path::{Path, PathBuf};
+mod new_target;
+
+use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -14,18 +15,22 @@ use zoneward_base::message::Text;
 use zoneward_consensus::force_quorum;
 use zoneward_model::commands::Command;
 use zoneward_model::records::heads::FirstVoterVoucher;
-use zoneward_sectors::crypto::{Signer as _, sha256};
+use zoneward_sectors::crypto::Signer as _;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{NodeId, TargetId, ZoneAlias, ZoneId};
 use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::keys::owner::{OwnerKeys, RsaSize};
 use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
-use zoneward_targets::{Credentials, DirectoryTarget, ExistingTargetPolicy, ObjectName, Target, TargetError, Url};
+use zoneward_targets::{Credentials, ObjectName, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::errors::ZoneError;
-use crate::home::failed_init::{missing, remove_empty};
+use self::new_target::PlannedTarget;
+pub use self::new_target::{NewTarget, never_used};
+use crate::errors::{CommandError, ZoneError};
 use crate::home::{StateDir, files, io_at};
+use crate::keys::sealed_key;
+use crate::state::dry_run::DryRunDepth;
+use crate::storage::recovery_check;
 use crate::util::clock::now_ms;
 use crate::{Zone, create_store, open_credentials, seal_credentials};
 
@@ -55,8 +60,34 @@ pub fn init<E: From<ZoneError>>(
     passphrase: &str,
     keep_words: impl FnOnce(&mut Zone, &Words) -> Result<(), E>,
 ) -> Result<Zone, E> {
-    let (mut zone, words, made) = prepare(home_dir, new, passphrase)?;
+    init_prepared(home_dir, new, passphrase, |_| Ok(()), keep_words)
+}
+
+/// Like [`init`]. `prepare` gets the zone before anything is written to its targets, so they are not open yet.
+pub fn init_prepared<E: From<ZoneError>>(
+    home_dir: &Path,
+    new: &NewZone,
+    passphrase: &str,
+    prepare: impl FnOnce(&mut Zone) -> Result<(), E>,
+    keep_words: impl FnOnce(&mut Zone, &Words) -> Result<(), E>,
+) -> Result<Zone, E> {
+    let UnfinishedZone { mut zone, words, key_file, planned } = build_state(home_dir, new, passphrase)?;
+    prepare(&mut zone)?;
+    let mut made = Vec::new();
+    for planned in planned {
+        let alias = zone.keys().alias(planned.id);
+        let target = planned.create(alias)?;
+        target.check_recovery()?;
+        zone.add_target(target.handle.clone());
+        made.push(target);
+    }
     keep_words(&mut zone, &words)?;
+    // Some stores never let go of a key file, so these are written last.
+    made.sort_by_key(|target| !target.can_be_undone());
+    for target in &made {
+        target.put_key(&zone, &key_file)?;
+        zone.propose(sealed_key::record(target.handle.id(), &key_file))?;
+    }
     fsx::point("init:before");
     let from = zone.home.unfinished_state();
     let to = zone.home.state();
@@ -70,16 +101,21 @@ pub fn init<E: From<ZoneError>>(
     Ok(zone)
 }
 
-/// Builds the whole zone, with its state still under the temporary name.
-fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Words, Vec<NewTargetGuard>), ZoneError> {
+/// A zone whose state is under the temporary name, and whose targets are not created yet.
+struct UnfinishedZone<'a> {
+    zone: Zone,
+    words: Words,
+    /// The owner's key file, in the form that the targets get.
+    key_file: Vec<u8>,
+    planned: Vec<PlannedTarget<'a>>,
+}
+
+fn build_state<'a>(home_dir: &Path, new: &'a NewZone, passphrase: &str) -> Result<UnfinishedZone<'a>, ZoneError> {
     let home = StateDir::create(home_dir)?;
     clear_unfinished(&home)?;
-    let mut targets: Vec<(&TargetAccess, Arc<dyn Target>)> = Vec::new();
-    let mut made: Vec<NewTargetGuard> = Vec::new();
+    let mut planned = Vec::new();
     for place in &new.targets {
-        let (target, created) = make_target(place, false, &|_| false)?;
-        targets.push((place, target));
-        made.extend(created);
+        planned.push(PlannedTarget::at(place, false, &|_| false)?);
     }
     let zone_id = ZoneId::random();
     let owner =
@@ -127,64 +163,25 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     }
     let mut zone = Zone::with(home, store)?;
     let keys = ZoneKeys::derive(zone_id, secret, 1);
-    for target in &mut made {
-        target.used_by(&keys);
-    }
-    for (i, (place, target)) in targets.into_iter().enumerate() {
+    for (i, target) in planned.iter().enumerate() {
         let name = if i == 0 { "first".to_owned() } else { format!("target-{}", i + 1) };
-        record_target(&mut zone, &keys, &name, place, None, target)?;
+        zone.propose(addition(&keys, target.id, &name, target.place, None))?;
     }
-    put_owner_key(&mut zone, &keyfile, new.passphrase_on_targets)?;
-    Ok((zone, words, made))
+    let key_file = for_targets(&keyfile, new.passphrase_on_targets);
+    Ok(UnfinishedZone { zone, words, key_file, planned })
 }
 
 /// Creates a target that is not undone after a later failure.
 pub fn create_target(place: &TargetAccess, shared: bool) -> Result<Arc<dyn Target>, ZoneError> {
-    let (target, made) = make_target(place, shared, &|_| false)?;
-    if let Some(made) = made {
-        made.keep();
-    }
-    Ok(target)
-}
-
-/// Creates a target, or reuses the one that is there. That must be `shared`, or one that the zone has removed
-/// (`is_former`), or never used, as an interrupted `init` leaves it. Only a new target comes with a drop guard.
-fn make_target(
-    place: &TargetAccess,
-    shared: bool,
-    is_former: &dyn Fn(&dyn Target) -> bool,
-) -> Result<(Arc<dyn Target>, Option<NewTargetGuard>), ZoneError> {
-    let TargetAccess { url, credentials } = place;
-    let made = NewTargetGuard::begin(url);
-    let refusal = match zoneward_targets::create(url, made.id(), ExistingTargetPolicy::Refuse, credentials.as_ref()) {
-        Ok(target) => return Ok((Arc::from(target), Some(made))),
-        // Opening would wait for the same timeout again.
-        Err(unreachable @ TargetError::Unreachable { .. }) => return Err(unreachable.into()),
-        Err(refusal) => refusal,
-    };
-    let Ok(existing) = zoneward_targets::open(url, None, credentials.as_ref()) else { return Err(refusal.into()) };
-    let may_reuse = shared || is_former(existing.as_ref()) || matches!(never_used(existing.as_ref()), Ok(true));
-    if !may_reuse {
-        return Err(refusal.into());
-    }
-    Ok((Arc::from(existing), None))
+    // The zone that will use it has no keys yet.
+    let target = PlannedTarget::at(place, shared, &|_| false)?.create(ZoneAlias::random())?;
+    recovery_check::find_files(&*target.handle, target.alias)?;
+    Ok(target.keep())
 }
 
 /// Whether a target has a folder of the zone with these keys.
 fn has_folder_of(target: &dyn Target, keys: &ZoneKeys) -> bool {
     target.list_zones().is_ok_and(|all| all.contains(&keys.alias(target.id())))
-}
-
-/// Whether a target has no head and no sector of any zone. A key file does not count: an interrupted `init` leaves one.
-pub fn never_used(target: &dyn Target) -> Result<bool, TargetError> {
-    for alias in target.list_zones()? {
-        let head = target.get_object(alias, ObjectName::Pointer, 1 << 20);
-        let surely_has_no_head = head.is_err_and(|e| e.is_not_found());
-        if !surely_has_no_head || !target.list(alias)?.sectors.is_empty() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// Deletes the leftovers of an interrupted `init`, which were never used.
@@ -214,21 +211,25 @@ pub fn record_target(
     domain: Option<String>,
     target: Arc<dyn Target>,
 ) -> Result<(), ZoneError> {
-    let id = target.id();
-    zone.propose(Command::AddTarget {
+    zone.propose(addition(keys, target.id(), name, place, domain))?;
+    zone.add_target(target);
+    Ok(())
+}
+
+fn addition(keys: &ZoneKeys, id: TargetId, name: &str, place: &TargetAccess, domain: Option<String>) -> Command {
+    Command::AddTarget {
         target: id,
         name: name.to_owned(),
         url: place.url.to_string(),
         alias: keys.alias(id),
         domain,
         credentials: place.credentials.as_ref().map(|c| seal_credentials(keys, id, c)),
-    })?;
-    zone.add_target(target);
-    Ok(())
+    }
 }
 
-/// Adds a target to an existing zone. It gets the owner's key file at once, and sectors with the next backup. A target
-/// that other zones use is accepted only if it is to be `shared`. Each zone then has a folder of its own there.
+/// Adds a target to an existing zone, if a recovery could use it. It gets the owner's key file at once, and sectors with
+/// the next backup. A target that other zones use is accepted only if it is to be `shared`. Each zone then has a folder
+/// of its own there.
 pub fn add_target(
     zone: &mut Zone,
     place: &TargetAccess,
@@ -237,41 +238,63 @@ pub fn add_target(
     shared: bool,
 ) -> Result<TargetId, ZoneError> {
     let is_former = |t: &dyn Target| !zone.state().targets.contains_key(&t.id()) && has_folder_of(t, zone.keys());
-    let (target, made) = make_target(place, shared, &is_former)?;
-    let id = target.id();
-    let keys = zone.keys().clone();
-    record_target(zone, &keys, name, place, domain, target.clone())?;
-    // The zone knows the target from here on.
-    if let Some(made) = made {
-        made.keep();
+    let planned = PlannedTarget::at(place, shared, &is_former)?;
+    let id = planned.id;
+    let command = addition(zone.keys(), id, name, place, domain);
+    // The zone's own objections come before the first write.
+    zone.rehearse(DryRunDepth::Offline, |zone| zone.propose(command.clone()))?;
+    let key_file = sealed_key::first_file(zone, id)?;
+    let target = planned.create(zone.keys().alias(id))?;
+    target.check_recovery()?;
+    if let Some(key_file) = &key_file {
+        target.put_key(zone, key_file)?;
     }
-    crate::keys::sealed_key::put_first(zone, id, target.as_ref())?;
+    if let Err(e) = zone.propose(command) {
+        if may_take_effect(&e) {
+            target.keep();
+        }
+        return Err(e);
+    }
+    zone.add_target(target.keep());
+    if let Some(key_file) = &key_file {
+        zone.propose(sealed_key::record(id, key_file))?;
+    }
     Ok(id)
 }
 
-/// Creates a target as [`add_target`] would, lets `look` examine it, and adds nothing to the zone. A folder is put back
-/// as it was. A server keeps its marker, which a later `add_target` reuses.
-pub fn try_target<T>(
-    keys: &ZoneKeys,
-    place: &TargetAccess,
-    shared: bool,
-    look: impl FnOnce(&Arc<dyn Target>) -> T,
-) -> Result<T, ZoneError> {
-    let (target, mut made) = make_target(place, shared, &|t| has_folder_of(t, keys))?;
-    if let Some(made) = &mut made {
-        made.used_by(keys);
-    }
-    Ok(look(&target))
+/// Whether a command that has failed so may be applied nevertheless.
+fn may_take_effect(e: &ZoneError) -> bool {
+    use CommandError::{Busy, NoLeader, NoMajority, Refused};
+    !matches!(e, ZoneError::Command(Refused { .. } | NoLeader | Busy | NoMajority { sent: false, .. }))
+}
+
+/// Creates a target as [`add_target`] would, for a test. It is undone when the result is dropped.
+pub fn try_target(keys: &ZoneKeys, place: &TargetAccess, shared: bool) -> Result<NewTarget, ZoneError> {
+    let planned = PlannedTarget::at(place, shared, &|t| has_folder_of(t, keys))?;
+    let alias = keys.alias(planned.id);
+    planned.create(alias)
+}
+
+/// Opens a target of the zone at a new URL or with new credentials, if a recovery could use those.
+fn open_anew(
+    zone: &Zone,
+    id: TargetId,
+    url: &Url,
+    credentials: Option<&Credentials>,
+) -> Result<Arc<dyn Target>, ZoneError> {
+    let target = zoneward_targets::open(url, Some(id), credentials)?;
+    recovery_check::find_files(&*target, zone.keys().alias(id))?;
+    Ok(Arc::from(target))
 }
 
 /// Changes a target's credentials, once the new ones have opened it.
 pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials) -> Result<(), ZoneError> {
     let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("it is unknown to the zone")))?;
     let url = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
-    let target = zoneward_targets::open(&url, Some(id), Some(credentials))?;
+    let target = open_anew(zone, id, &url, Some(credentials))?;
     let credentials = seal_credentials(zone.keys(), id, credentials);
     zone.propose(Command::SetCredentials { target: id, credentials })?;
-    zone.add_target(Arc::from(target));
+    zone.add_target(target);
     Ok(())
 }
 
@@ -303,7 +326,7 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<()
     };
     let url = edit.url.as_ref().unwrap_or(&old);
     let access_changes = *url != old || edit.credentials.is_some();
-    let opened = if access_changes { Some(zoneward_targets::open(url, Some(id), credentials.as_ref())?) } else { None };
+    let opened = if access_changes { Some(open_anew(zone, id, url, credentials.as_ref())?) } else { None };
     let TargetEdit { name, url, credentials: new, domain, leaving } = edit;
     // The command that may be refused comes first.
     let url = url.map(|u| u.to_string());
@@ -313,24 +336,27 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<()
         zone.propose(Command::SetCredentials { target: id, credentials })?;
     }
     if let Some(target) = opened {
-        zone.add_target(Arc::from(target));
+        zone.add_target(target);
     }
     Ok(())
+}
+
+fn for_targets(keyfile: &OwnerKeyFile, with_passphrase: bool) -> Vec<u8> {
+    if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() }
 }
 
 /// Writes the owner's key file to each target that this node reaches directly. The others get it before their next
 /// head. A failed write does not stop the rest, and the first failure is returned.
 pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: bool) -> Result<(), ZoneError> {
-    let bytes = if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() };
-    let hash = sha256(&[&bytes]);
+    let bytes = for_targets(keyfile, with_passphrase);
     let available = zone.targets().iter().filter(|(_, t)| t.connection().through().is_none());
     let targets: Vec<_> = available.map(|(id, t)| (*id, t.clone())).collect();
     let mut outcome: Result<(), TargetError> = Ok(());
     for (id, target) in targets {
         // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check
         // reports it, and the next backup writes the key.
-        zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash) })?;
-        let written = crate::keys::sealed_key::put(zone, id, target.as_ref(), &bytes);
+        zone.propose(sealed_key::record(id, &bytes))?;
+        let written = sealed_key::put(zone, id, target.as_ref(), &bytes);
         outcome = outcome.and(written);
     }
     outcome.map_err(ZoneError::from)
@@ -352,62 +378,3 @@ pub fn try_owner_key(zone: &Zone) -> Result<(), ZoneError> {
 
 #[cfg(test)]
 mod tests;
-
-// Undoes a target folder that was created for a zone which then did not add it.
-//
-// The folder may hold other files, or have become somebody else's target meanwhile. So it is undone only if its marker
-// has the id that was chosen here, and beyond that only empty folders are removed.
-
-/// A drop guard for a target that is being created. Unless it is [kept](Self::keep), its folder is put back as it was.
-/// On a server the marker stays, and the next attempt reuses it.
-struct NewTargetGuard {
-    id: TargetId,
-    /// The alias of the zone whose key files are written there.
-    alias: ZoneAlias,
-    /// `None` if there is nothing to undo.
-    folder: Option<PathBuf>,
-    /// The folders that did not exist before, the innermost first.
-    folders: Vec<PathBuf>,
-}
-
-impl NewTargetGuard {
-    /// Call this before anything is created at the URL.
-    pub fn begin(url: &Url) -> Self {
-        let folder = match url {
-            Url::File(folder) => Some(folder.clone()),
-            _ => None,
-        };
-        let folders = folder.as_deref().map(missing).unwrap_or_default();
-        Self { id: TargetId::random(), alias: ZoneAlias::random(), folder, folders }
-    }
-
-    /// The id that the target is to have. A target with another id is somebody else's.
-    pub fn id(&self) -> TargetId {
-        self.id
-    }
-
-    pub fn used_by(&mut self, keys: &ZoneKeys) {
-        self.alias = keys.alias(self.id);
-    }
-
-    pub fn keep(mut self) {
-        self.folder = None;
-    }
-}
-
-impl Drop for NewTargetGuard {
-    fn drop(&mut self) {
-        let Some(folder) = self.folder.take() else { return };
-        if let Ok(target) = DirectoryTarget::open(&folder, Some(self.id)) {
-            // A test of the target leaves empty folders for the sectors that it began.
-            for shards in ["sectors", "parity"].map(|name| folder.join(format!("zones/{}/{name}", self.alias))) {
-                for inner in std::fs::read_dir(&shards).into_iter().flatten().flatten() {
-                    remove_empty(&[inner.path()]);
-                }
-                remove_empty(&[shards]);
-            }
-            crate::util::log::dropped("undo the setup of an unused target", target.unmake(self.alias));
-        }
-        remove_empty(&self.folders);
-    }
-}

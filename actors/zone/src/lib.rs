@@ -20,6 +20,7 @@
 //! | `handle` | [`Zone`] itself |
 //! | `state::read_only`, `state::dry_run`, `state::offline_state` | handles on a snapshot, a throwaway copy or a private fork of the state |
 //! | `keys::roster`, `keys::secrets`, `keys::sealed_key` | changes that the owner signs; the zone's secret; the owner's key files |
+//! | `storage::stored_zones`, `storage::recovery_check` | the zones on a target; whether a recovery could read it |
 //! | `storage::archived` | copies in cold storage |
 //! | `cache`, `catalogs` | catalogs, and their local cache |
 //! | `state::frozen_zone`, `content` | random access to stored files |

@@ -9,6 +9,7 @@ pub(crate) mod choice;
 mod code;
 pub mod disks;
 pub mod folder;
+pub mod missing_disk;
 pub mod place;
 pub mod probe;
 pub mod restorable;

@@ -20,11 +20,11 @@ mod parity;
 mod pieces;
 mod repair;
 mod replaced;
+pub(crate) mod setup;
 mod space;
 #[cfg(test)]
 pub(crate) mod tests;
 mod trash;
-mod undo_setup;
 mod versions;
 
 use std::fmt;

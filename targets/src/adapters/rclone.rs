@@ -105,8 +105,7 @@ impl Drop for Running {
 }
 
 fn client_of(socket: &Path) -> reqwest::Result<reqwest::Client> {
-    let client = reqwest::Client::builder().unix_socket(socket).no_proxy().http1_only();
-    client.redirect(reqwest::redirect::Policy::none()).build()
+    crate::http_client::socket_client(socket.to_owned()).http1_only().build()
 }
 
 fn unstarted(e: &dyn std::fmt::Display) -> Text {

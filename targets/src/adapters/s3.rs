@@ -9,7 +9,9 @@ mod client;
 mod dialect;
 mod lock;
 pub mod objects;
+mod old_versions;
 mod protection;
+pub(crate) mod setup;
 mod store;
 mod stream;
 #[cfg(test)]
@@ -22,12 +24,12 @@ use std::sync::atomic::Ordering;
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
-use self::client::{KeyPage, S3Client};
+use self::client::S3Client;
 use self::lock::ObjectLocking;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::journal::{self, JournalPiece, PieceStore};
-use crate::limits::{MARKER_LEN_MAX, NAMES_MAX, PAGES_MAX};
+use crate::limits::MARKER_LEN_MAX;
 use crate::marker;
 use crate::marker::ExistingTargetPolicy;
 use crate::target::{
@@ -64,7 +66,12 @@ impl S3Target {
         let op = Op::CreateTarget;
         let client = Arc::new(S3Client::new(url, credentials)?);
         let what = client.url().to_owned();
-        if read_marker(&client, op)?.is_none() {
+        let is_missing = match read_marker(&client, op)? {
+            // A lifecycle rule would delete a hidden marker.
+            Some(found) => found == id && read_visible_marker(&client, op)?.is_none(),
+            None => true,
+        };
+        if is_missing {
             put_marker(&client, op, id)?;
         }
         let id = marker::created(what, read_marker(&client, op)?, id, existing)?;
@@ -124,25 +131,7 @@ impl S3Target {
     /// Like [`Self::names`], for those that begin with `start`.
     fn names_from(&self, folder: String, start: String, folders: bool) -> Result<Vec<(String, u64)>, TargetError> {
         let what = folder.clone();
-        self.run(Op::List, &what, |c| async move {
-            let mut all = Vec::new();
-            let mut token = None;
-            for _ in 0..PAGES_MAX {
-                let KeyPage { mut names, next } = c.page(&folder, &start, folders, token).await?;
-                all.append(&mut names);
-                let len = all.len() as u64;
-                if all.len() > NAMES_MAX {
-                    return Err(TargetError::TooLarge { op: Op::List, what: folder, len, limit: NAMES_MAX as u64 });
-                }
-                match next {
-                    Some(next) => token = Some(next),
-                    None => return Ok(all),
-                }
-            }
-            // An endless series of empty pages.
-            let reason = t!("the server returns an endless listing");
-            Err(TargetError::Protocol { op: Op::List, what: folder, reason })
-        })
+        self.run(Op::List, &what, |c| async move { c.names(&folder, &start, folders).await })
     }
 
     /// Zones of which somebody has hidden everything.
@@ -150,14 +139,8 @@ impl S3Target {
         let op = Op::List;
         let what = object_names::ZONES.to_owned();
         self.run(op, &what, |c| async move {
-            if !c.may_have_versions(op, object_names::ZONES).await? {
-                return Ok(Vec::new());
-            }
             let prefix = format!("{}/", object_names::ZONES);
-            let all = match c.versions(op, object_names::ZONES, &prefix).await {
-                Err(TargetError::Denied { .. }) => return Ok(Vec::new()),
-                all => all?,
-            };
+            let all = c.readable_versions(op, object_names::ZONES, &prefix).await?;
             let alias = |key: &str| exact(key.strip_prefix(&prefix)?.split_once('/')?.0);
             Ok(all.versions.iter().filter_map(|v| alias(&v.key)).collect::<BTreeSet<_>>().into_iter().collect())
         })
@@ -181,6 +164,11 @@ fn put_marker(client: &Arc<S3Client>, op: Op, id: TargetId) -> Result<(), Target
 
 fn read_marker(client: &Arc<S3Client>, op: Op) -> Result<Option<TargetId>, TargetError> {
     let get = |c: Arc<S3Client>| async move { c.get(op, c.url(), object_names::MARKER, MARKER_LEN_MAX).await };
+    marker::found(op, client.url(), run(client, op, client.url(), get))
+}
+
+fn read_visible_marker(client: &Arc<S3Client>, op: Op) -> Result<Option<TargetId>, TargetError> {
+    let get = |c: Arc<S3Client>| async move { c.get_plain(op, c.url(), object_names::MARKER, MARKER_LEN_MAX).await };
     marker::found(op, client.url(), run(client, op, client.url(), get))
 }
 
@@ -255,7 +243,12 @@ impl Target for S3Target {
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
         let names = self.names(object_names::ZONES.to_owned(), true)?;
         let mut zones: BTreeSet<ZoneAlias> = names.iter().filter_map(|(n, _)| exact(n)).collect();
-        zones.extend(self.hidden_zones()?);
+        match self.hidden_zones() {
+            Ok(hidden) => zones.extend(hidden),
+            // The bucket must not be taken for empty.
+            Err(e) if zones.is_empty() => return Err(e),
+            Err(e) => tracing::warn!(error = %e, "could not search the bucket for hidden zones"),
+        }
         Ok(zones.into_iter().collect())
     }
 
@@ -356,10 +349,15 @@ impl PieceStore for S3Target {
         let prefix = prefix.to_owned();
         let mut all = self.names_from(folder.clone(), prefix.clone(), false)?;
         // One journal whose first piece is seen needs no further request.
-        if !all.iter().any(|(name, _)| name.strip_suffix(".zwj") == Some(&prefix)) {
-            all.extend(
-                self.run(Op::List, &folder, |c| async move { protection::hidden_pieces(&c, alias, &prefix).await })?,
-            );
+        if all.iter().any(|(name, _)| name.strip_suffix(".zwj") == Some(&prefix)) {
+            return Ok(all);
+        }
+        let is_one_journal = !prefix.is_empty();
+        match self.run(Op::List, &folder, |c| async move { protection::hidden_pieces(&c, alias, &prefix).await }) {
+            Ok(hidden) => all.extend(hidden),
+            // Without its first piece, nothing of it can be read.
+            Err(e) if is_one_journal => return Err(e),
+            Err(e) => tracing::warn!(error = %e, "could not search the bucket for hidden journals"),
         }
         Ok(all)
     }

@@ -14,6 +14,7 @@ mod login;
 mod packet;
 mod pieces;
 mod session;
+pub(crate) mod setup;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wire;

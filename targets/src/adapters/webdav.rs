@@ -13,6 +13,7 @@
 
 mod client;
 mod objects;
+pub(crate) mod setup;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -73,6 +74,7 @@ impl WebDavTarget {
             run(&client, op, &what, |c| async move {
                 c.must_list(op, &text).await?;
                 c.make_root(op, &text).await?;
+                c.must_list_root().await?;
                 // In a race, the first marker wins.
                 c.put_new(op, &text, object_names::MARKER, marker::render(id).into()).await
             })?;

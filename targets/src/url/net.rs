@@ -24,6 +24,8 @@ pub struct S3Url {
     pub folder: String,
     /// Region, if the host does not imply it.
     pub region: Option<String>,
+    /// `addressing=domain` in the query: the host is a custom domain that is bound to this bucket.
+    pub has_own_domain: bool,
 }
 
 /// A folder of a WebDAV server: `webdav://host[:port]/folder`. `webdav+http://` is without TLS.
@@ -122,6 +124,7 @@ impl S3Url {
             return Err(UrlError::NoBucket);
         }
         let mut region = None;
+        let mut has_own_domain = false;
         for pair in parts.query.into_iter().flat_map(|q| q.split('&')).filter(|p| !p.is_empty()) {
             match pair.split_once('=') {
                 Some(("region", name))
@@ -130,10 +133,12 @@ impl S3Url {
                 {
                     region = Some(name.to_owned());
                 }
+                Some(("addressing", "domain")) => has_own_domain = true,
                 _ => return Err(UrlError::UnknownQuery),
             }
         }
-        Ok(Self { server: server(tls, parts.host), bucket: bucket.to_owned(), folder: folder.to_owned(), region })
+        let server = server(tls, parts.host);
+        Ok(Self { server, bucket: bucket.to_owned(), folder: folder.to_owned(), region, has_own_domain })
     }
 
     /// The region to sign for at first: the one given, the one in the host's name, or the default.
@@ -188,7 +193,12 @@ impl fmt::Display for S3Url {
             f.write_str("/")?;
             write_path(f, &self.folder)?;
         }
-        self.region.as_ref().map_or(Ok(()), |r| write!(f, "?region={r}"))
+        match (&self.region, self.has_own_domain) {
+            (Some(region), true) => write!(f, "?region={region}&addressing=domain"),
+            (Some(region), false) => write!(f, "?region={region}"),
+            (None, true) => f.write_str("?addressing=domain"),
+            (None, false) => Ok(()),
+        }
     }
 }
 
@@ -224,6 +234,7 @@ mod tests {
             ("s3://S3.eu-central-1.amazonaws.com/b-1/z", "s3://s3.eu-central-1.amazonaws.com/b-1/z"),
             ("S3+HTTP://127.0.0.1:9000/bucket//a%20b/", "s3+http://127.0.0.1:9000/bucket/a%20b"),
             ("s3://nas:9000/bucket?region=home", "s3://nas:9000/bucket?region=home"),
+            ("s3://a.example/bucket?addressing=domain&region=r", "s3://a.example/bucket?region=r&addressing=domain"),
             ("s3://[::1]:9000/bucket", "s3://[::1]:9000/bucket"),
             ("webdav://cloud.example/remote.php/dav/", "webdav://cloud.example/remote.php/dav"),
             ("webdavs://cloud.example", "webdav://cloud.example/"),

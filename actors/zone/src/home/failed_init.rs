@@ -16,13 +16,13 @@ fn is_free(path: &Path) -> bool {
 }
 
 /// The path and its ancestors, as far as they do not exist yet. The innermost comes first.
-pub(crate) fn missing(path: &Path) -> Vec<PathBuf> {
+pub(super) fn missing(path: &Path) -> Vec<PathBuf> {
     let missing = path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && is_free(folder));
     missing.map(Path::to_owned).collect()
 }
 
 /// Removes empty folders in this order, and stops at the first that cannot be removed.
-pub(crate) fn remove_empty(folders: &[PathBuf]) {
+pub(super) fn remove_empty(folders: &[PathBuf]) {
     for folder in folders {
         if fs::remove_dir(folder).is_err() {
             break;

@@ -269,7 +269,7 @@ table! {
     /// The places where the nodes last found targets and sources.
     PLACES = "places.json", Last, len_max(16 * MIB), synced(), unreadable(Empty);
     /// Hashes of the logins on the last kit. They travel with the places.
-    KIT_LOGINS = "kit-logins.json", Last, len_max(MIB), synced(), unreadable(Empty);
+    KIT_LOGINS = "kit-logins.json", Last, len_max(MIB), synced(), unreadable(Empty), initial();
     /// The newest snapshot of the state, for other nodes.
     STATE_SNAPSHOTS = "snapshots/", Last, synced();
     /// The zone's state and log.

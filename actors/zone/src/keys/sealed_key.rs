@@ -90,7 +90,7 @@ fn recorded_hash(state: &State, id: TargetId) -> Option<Digest> {
 }
 
 /// The command that records these bytes as a target's key file.
-fn record(id: TargetId, bytes: &[u8]) -> Command {
+pub(crate) fn record(id: TargetId, bytes: &[u8]) -> Command {
     Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash_of(bytes)) }
 }
 
@@ -324,16 +324,25 @@ fn choose_first(zone: &Zone, id: TargetId, remembered: &[Vec<u8>]) -> Option<Vec
 }
 
 /// Gives a target its first key file. If none can be had now, the target gets it with a later head.
-pub(crate) fn put_first(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneError> {
-    let Some(bytes) = choose_first(zone, id, &remembered(&zone.home)?) else { return Ok(()) };
+fn put_first(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneError> {
+    let Some(bytes) = first_file(zone, id)? else { return Ok(()) };
     zone.propose(record(id, &bytes))?;
+    Ok(write_first(zone, id, target, &bytes)?)
+}
+
+/// The first key file of a target, which the zone need not have yet. `None` if none can be had now.
+pub(crate) fn first_file(zone: &Zone, id: TargetId) -> Result<Option<Vec<u8>>, ZoneError> {
+    Ok(choose_first(zone, id, &remembered(&zone.home)?))
+}
+
+pub(crate) fn write_first(zone: &Zone, id: TargetId, target: &dyn Target, bytes: &[u8]) -> Result<(), TargetError> {
     // The newest words must open this target too, whichever they are. So a file that may be newer is copied first.
-    if let Ok(file) = OwnerKeyFile::from_bytes(&bytes)
+    if let Ok(file) = OwnerKeyFile::from_bytes(bytes)
         && let Some(unknown) = of_other_words(zone, &file).pop()
     {
         put(zone, id, target, &unknown)?;
     }
-    Ok(put(zone, id, target, &bytes)?)
+    put(zone, id, target, bytes)
 }
 
 /// The hourly check. It repairs a target's key files from the other file or from this state directory, and returns a

@@ -57,6 +57,7 @@ try() { # NAME URL [OPTION…]
   rm -r "$home"
 }
 install -d -o ann -m 700 /media/ann /media/ann/stick
+mount --bind /media/ann/stick /media/ann/stick
 try "a folder" /srv/backup
 try "another disk" /mnt/backup
 try "somebody's disk" /media/ann/stick/backup

@@ -247,8 +247,8 @@ fn refused_token() -> Text {
 
 /// A test that has come to this step.
 fn check(last: ProbeStep, state: TargetCheckOutcome) -> TargetCheck {
-    use ProbeStep::{Add, Content, Fingerprint, Keep, List, Login, Range, Reach, Read, Room, Write};
-    let before = [Reach, Fingerprint, Login, Content, Room, List, Keep, Write, Range, Read, Add]
+    use ProbeStep::{Add, Content, Fingerprint, Keep, List, Login, Range, Reach, Read, Recover, Room, Write};
+    let before = [Reach, Fingerprint, Login, Content, Room, List, Keep, Write, Range, Read, Recover, Add]
         .into_iter()
         .take_while(|s| *s != last);
     let found = |step| TargetCheckLine {
@@ -288,8 +288,8 @@ fn draft(url: &str, check: Option<TargetCheck>) -> DraftView {
 
 /// A folder with every doubt, in a form that was sent without confirming them.
 fn doubted(v: &PageRequest) -> Page {
-    use FolderWarning::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
-    let named = [NotMounted, NoDisk, NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
+    use FolderWarning::{DiskOfHome, DiskOfSource, InSource, Missing, NoParent};
+    let named = [NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
     let doubts = named.into_iter().chain([DiskOfHome, Missing]).collect();
     let problem = zoneward_http::api::actions::targets::found_here().at("/consent", "");
     let draft = DraftView { doubts, ..draft("file:///media/usb/backup", None) };

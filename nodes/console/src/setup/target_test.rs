@@ -45,7 +45,7 @@ fn trying(v: &PageRequest, step: ProbeStep) -> String {
         ProbeStep::Content | ProbeStep::List => say!(v, "Checking the contents"),
         ProbeStep::Room | ProbeStep::Keep => say!(v, "Checking supported features"),
         ProbeStep::Write => say!(v, "Writing"),
-        ProbeStep::Range | ProbeStep::Read => say!(v, "Reading"),
+        ProbeStep::Range | ProbeStep::Read | ProbeStep::Recover => say!(v, "Reading"),
         ProbeStep::Add => say!(v, "Adding it to the zone"),
     }
 }
@@ -85,6 +85,7 @@ fn passed(v: &PageRequest, line: &TargetCheckLine) -> String {
                 say!(v, "Read speed can be measured after the first backup")
             }
         },
+        ProbeStep::Recover => say!(v, "A recovery can read the target"),
         ProbeStep::Add => say!(v, "Added to the zone"),
     }
 }
@@ -100,6 +101,7 @@ pub fn failed(v: &PageRequest, step: ProbeStep) -> String {
         ProbeStep::Write => say!(v, "Could not write to the target"),
         ProbeStep::Range => say!(v, "Could not read a byte range of a file"),
         ProbeStep::Read => say!(v, "Could not read a backup on the target"),
+        ProbeStep::Recover => say!(v, "A recovery could not read the target"),
         ProbeStep::Add => say!(v, "Could not finish adding the target"),
     }
 }

@@ -131,8 +131,3 @@ impl ChannelKind {
         }
     }
 }
-
-/// Whether a host is this node itself, without a DNS lookup.
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-}

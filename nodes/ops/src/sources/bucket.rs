@@ -16,6 +16,7 @@ pub fn map(cx: &OpContext, name: &str, url: &S3Url, credentials: &Credentials) -
     let state = cx.state();
     let stop = cx.stop();
     refuse_other_kind(&state, name, true)?;
+    crate::targets::place::check_level(&state, url)?;
     let unlisted = |e| {
         Failure::new(table::SOURCE_UNREADABLE, chain(&e)).help("check the URL and the credentials; nothing was changed")
     };

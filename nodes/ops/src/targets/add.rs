@@ -46,7 +46,7 @@ impl TargetCandidate {
             return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
         if let Url::File(at) = url {
-            folder::refuse_unmounted(at)?;
+            super::missing_disk::refuse_unmounted(at)?;
         }
         Ok(Self { name: state.free_target_name(), address, domain: None })
     }
@@ -119,7 +119,7 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<AddedTarget, Failure
     let id = TargetId::random();
     let alias = cx.read_zone(|zone| {
         if zone.rehearsal() == Some(DryRunDepth::Online) {
-            try_target(zone.keys(), &access, shared, |_| ())?;
+            try_target(zone.keys(), &access, shared)?.check_recovery()?;
         }
         Ok(zone.keys().alias(id))
     })?;

@@ -2,7 +2,7 @@
 
 use zoneward_base::message::Text;
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
-use zoneward_targets::{Target, TargetError, Url};
+use zoneward_targets::{Op, Target, TargetError, Url};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::init::{TargetAccess, credentials_of, try_target};
@@ -47,15 +47,14 @@ pub fn test_new(
     let shared = new.address.shared;
     cx.read_zone(|zone| {
         let run = TargetTestRun { zone, test, report };
-        let tried = try_target(zone.keys(), access, shared, |target| {
-            run.opened(&access.url);
-            run.step(ProbeStep::Content, || match shared {
-                true => other_zones(zone, &**target).map(ProbeFinding::Zones),
-                false => Ok(ProbeFinding::Nothing),
-            })?;
-            run.probe(&**target)
-        });
-        Ok(tried.inspect_err(|e| run.not_made(access, e))??)
+        let tried = try_target(zone.keys(), access, shared).inspect_err(|e| run.not_made(access, e))?;
+        let target = &*tried.handle;
+        run.opened(&access.url);
+        run.step(ProbeStep::Content, || match shared {
+            true => other_zones(zone, target).map(ProbeFinding::Zones),
+            false => Ok(ProbeFinding::Nothing),
+        })?;
+        Ok(run.probe(target)?)
     })
 }
 
@@ -159,6 +158,7 @@ impl TargetTestRun<'_> {
                 self.opened(url);
                 ProbeStep::Content
             }
+            TargetError::Denied { op: Op::List, .. } => ProbeStep::List,
             TargetError::Denied { .. } | TargetError::Full { .. } => ProbeStep::Write,
             _ => ProbeStep::Reach,
         };

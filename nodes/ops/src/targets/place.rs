@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::kinds::bucket;
-use zoneward_targets::Url;
+use zoneward_targets::{S3Url, Url};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{real, target_around};
 use zoneward_zone::mounts::probe::refuse_silent;
@@ -13,6 +14,7 @@ use zoneward_zone::mounts::probe::refuse_silent;
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::text::units::show_path;
+use crate::zone::feature_level::require_level;
 
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
     if zoneward_targets::code::is_code(text) {
@@ -35,6 +37,9 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
 pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
     check_answers(cx, url)?;
     let state = cx.state();
+    if let Url::S3(url) = url {
+        check_level(&state, url)?;
+    }
     if let Some(source) = state
         .sources
         .values()
@@ -57,6 +62,11 @@ pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) ->
     apart(cx.home(), std::slice::from_ref(url))
         .and_then(|()| separate(url, &others))
         .map_err(|f| f.in_field("/address"))
+}
+
+/// Refuses a URL that nodes of an earlier release could not parse.
+pub(crate) fn check_level(state: &State, url: &S3Url) -> Result<(), Failure> {
+    if url.has_own_domain { require_level(state, 7) } else { Ok(()) }
 }
 
 /// Refuses a folder on an unresponsive share: any access would hang forever.

@@ -8,8 +8,10 @@ use zoneward_backup::copies::bucket_locks::{self, ProtectionStatus};
 use zoneward_backup::health::suspects::unlisted;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_targets::{Capabilities, Op, Target, TargetError, TargetReader};
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_targets::{Capabilities, ObjectName, Op, Target, TargetError, TargetReader};
 use zoneward_zone::Zone;
+use zoneward_zone::storage::recovery_check::{compare_middle, find_files, try_sample_sector};
 
 /// Bytes of one write and one read.
 const PIECE: usize = 1 << 20;
@@ -36,12 +38,15 @@ pub enum ProbeStep {
     /// A piece from the middle of a sector comes back right.
     Range,
     Read,
+    /// A recovery finds the zone's key file and its head.
+    Recover,
     Add,
 }
 
 impl ProbeStep {
     /// The steps that try an open target, in their order.
-    pub const OF_PROBE: [Self; 6] = [Self::Room, Self::List, Self::Keep, Self::Write, Self::Range, Self::Read];
+    pub const OF_PROBE: [Self; 7] =
+        [Self::Room, Self::List, Self::Keep, Self::Write, Self::Range, Self::Read, Self::Recover];
 }
 
 /// The result of a step that passed.
@@ -57,6 +62,8 @@ pub enum ProbeFinding {
     Zones(Vec<ZoneAlias>),
     /// Whether a range could be tried.
     Range(bool),
+    /// A recovery could read the target.
+    Recoverable,
     /// The step measures nothing, or had no sector to read.
     Nothing,
 }
@@ -111,6 +118,7 @@ impl<'a> TargetProbe<'a> {
             (ProbeStep::Write, _) => ProbeFinding::Moved(write(target, alias, size)?),
             (ProbeStep::Range, _) => ProbeFinding::Range(self.range()?),
             (ProbeStep::Read, Some(copy)) => ProbeFinding::Moved(read(target, alias, copy, size)?),
+            (ProbeStep::Recover, _) => self.recover()?,
             (ProbeStep::Read, None)
             | (ProbeStep::Reach | ProbeStep::Fingerprint | ProbeStep::Login | ProbeStep::Content | ProbeStep::Add, _) => {
                 ProbeFinding::Nothing
@@ -143,35 +151,28 @@ impl<'a> TargetProbe<'a> {
             let reader = target.reader(alias, copy)?;
             let mut start = vec![0; reader.len().min(SAMPLE as u64) as usize];
             reader.read_at(&mut start, 0)?;
-            return has_middle(target, alias, copy, &start).map(|()| true);
+            return compare_middle(target, alias, copy, &start).map(|()| true);
         }
-        let copy = CopyId::random();
-        // A token may lack the permission to remove.
-        if bucket_locks::known(target)?.locks == Some(true) || target.remove(alias, copy).is_err() {
+        if bucket_locks::known(target)?.locks == Some(true) {
             return Ok(false);
         }
-        let mut noise = vec![0; SAMPLE];
-        fill_random(&mut noise);
-        let read = target.open(alias, copy).and_then(|sector| {
-            sector.write_at(0, &noise)?;
-            sector.seal(SAMPLE as u64)?;
-            has_middle(target, alias, copy, &noise)
-        });
-        let cleared = target.remove(alias, copy).and(target.discard_incoming(alias, copy));
-        read.and(cleared).map(|()| true)
+        try_sample_sector(target, alias)
     }
-}
 
-/// Compares the middle of `start` with that range of a sector which begins so.
-fn has_middle(target: &dyn Target, alias: ZoneAlias, copy: CopyId, start: &[u8]) -> Result<(), TargetError> {
-    let third = start.len() / 3;
-    let mut middle = vec![0; third];
-    target.read_at(alias, copy, third as u64, &mut middle)?;
-    if middle == start[third..2 * third] {
-        return Ok(());
+    /// Runs the first steps of a recovery, and fails if they miss a file that the zone has put there.
+    fn recover(&self) -> Result<ProbeFinding, TargetError> {
+        let found = find_files(self.target, self.alias)?;
+        let record = self.zone.state().targets.get(&self.target.id());
+        let missing = |name: ObjectName| TargetError::NotFound { op: Op::Read, what: name.file_name().into() };
+        let has_key = found.keys.iter().any(|bytes| OwnerKeyFile::from_bytes(bytes).is_ok());
+        if !has_key && record.is_some_and(|record| record.owner_key_hash.is_some()) {
+            return Err(missing(ObjectName::OwnerKey));
+        }
+        if !found.has_head && record.is_some_and(|record| record.pointer.is_some()) {
+            return Err(missing(ObjectName::Pointer));
+        }
+        Ok(ProbeFinding::Recoverable)
     }
-    let source = std::io::Error::other(t!("the data returned differs from what was requested"));
-    Err(TargetError::Io { op: Op::Read, what: "a test sector".into(), source })
 }
 
 /// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.

@@ -10,7 +10,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::keys::owner::RsaSize;
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
-use zoneward_zone::init::{NewZone, TargetAccess, init as make_zone};
+use zoneward_zone::init::{NewZone, TargetAccess, init_prepared};
 
 use crate::access::kit::file::refuse_foreign;
 use crate::access::kit::printing::{kit_is_apart, write_kit};
@@ -18,7 +18,7 @@ use crate::errors::Failure;
 use crate::process::machine::host_name;
 use crate::retention::{self, SET_STANDARD, SetRetention, standard};
 use crate::targets::place::{apart, separate};
-use crate::targets::{caveat, folder};
+use crate::targets::{caveat, folder, missing_disk};
 use crate::{OpContext, Reporter};
 
 pub struct InitRequest<'a> {
@@ -28,7 +28,7 @@ pub struct InitRequest<'a> {
     pub kit: Option<&'a Path>,
     /// Whether the zone gets the standard retention policy. This is asked only after the other checks have passed.
     pub has_rules: &'a dyn Fn() -> bool,
-    /// Gets the zone before it counts as created. If this fails, nothing is created.
+    /// Gets the zone before anything is written to its targets. If this fails, nothing is created.
     pub prepare: &'a dyn Fn(&mut Zone) -> Result<(), Failure>,
 }
 
@@ -68,7 +68,7 @@ pub fn init(home: &Path, request: &InitRequest<'_>, reporter: &dyn Reporter) -> 
     }
     for url in &urls {
         if let Url::File(at) = url {
-            folder::refuse_unmounted(at)?;
+            missing_disk::refuse_unmounted(at)?;
             folder::warn_of_doubts(reporter, url, &folder::of_place(at));
         }
     }
@@ -79,8 +79,7 @@ pub fn init(home: &Path, request: &InitRequest<'_>, reporter: &dyn Reporter) -> 
     };
     // A file that was there before is never removed.
     let new_kit = request.kit.filter(|kit| kit.symlink_metadata().is_err());
-    let made = make_zone(home, &request.zone, request.passphrase, |zone, words| {
-        (request.prepare)(zone)?;
+    let made = init_prepared(home, &request.zone, request.passphrase, request.prepare, |zone, words| {
         write_kit(zone, words, &kit(zone))
     });
     // The words in the kit of a failed zone would open nothing. If the file cannot be removed, it was not written

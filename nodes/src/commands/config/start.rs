@@ -114,6 +114,11 @@ fn unused_place(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAccess
     }
     let url = place.url.to_string();
     let help = if never_used(&*target).map_err(ZoneError::from)? {
+        // A bucket with versions still shows the zone after it was emptied.
+        let survey = zoneward_targets::survey(&place.url, place.credentials.as_ref()).map_err(ZoneError::from)?;
+        if survey.is_some_and(|survey| survey.looks_empty()) {
+            return Ok(place);
+        }
         t!("that zone has no checkpoints, so nothing can be recovered. Empty the target, and destroy that zone's \
              recovery kit")
     } else {

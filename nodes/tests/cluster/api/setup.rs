@@ -140,7 +140,7 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
 
     let new = json!({"address": place, "name": "usb"});
     let tried = d.tested(&t, "/api/v1/target-tests", &new);
-    assert_eq!(steps(&tried), "reach content room list keep write range read");
+    assert_eq!(steps(&tried), "reach content room list keep write range read recover");
     assert_eq!(tried["lines"][6]["tried"], true, "{tried}");
     assert!(tried["warnings"][0].as_str().unwrap().contains("same disk as the source"), "{tried}");
     assert_eq!(tried["warnings"][1], "the folder does not exist, and will be created");
@@ -226,7 +226,7 @@ fn the_test_of_a_server_names_the_step_that_fails_and_no_answer_has_a_secret() {
     for (address, token, wanted) in [
         (&other_pin, &token, "fingerprint!"),
         (&url, &wrong, "login!"),
-        (&url, &token, "reach fingerprint login content room list keep write range read add"),
+        (&url, &token, "reach fingerprint login content room list keep write range read recover add"),
     ] {
         let test = d.tested(
             &t,

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt::{self, Write as _};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
@@ -21,7 +21,7 @@ use super::dialect::{AnswerMax, BucketClient, BucketRequest, StoreConnector};
 use super::lock::ObjectLocking;
 use crate::credentials::Credentials;
 use crate::errors::{NO_BUCKET, Op, TargetError, TargetRetry};
-use crate::limits::ANSWER_LEN_MAX;
+use crate::limits::{ANSWER_LEN_MAX, NAMES_MAX, PAGES_MAX};
 use crate::target::Protection;
 use crate::transfer::error_text;
 use crate::transfer::net::parts::{AssemblyError, UploadedPart};
@@ -44,14 +44,16 @@ pub(super) struct S3Client {
     url: String,
     /// How the bucket treats deleted objects, once it was asked.
     pub(super) protection: tokio::sync::OnceCell<Protection>,
+    /// The bucket has shown that it has no old versions.
+    pub(super) has_no_versions: AtomicBool,
     /// Lock duration of new objects, in seconds; 0: no lock.
     pub(super) lock_s: AtomicU64,
 }
 
 /// A page of a listing: names with their lengths, and where the next one begins.
-pub(super) struct KeyPage {
-    pub names: Vec<(String, u64)>,
-    pub next: Option<String>,
+struct KeyPage {
+    names: Vec<(String, u64)>,
+    next: Option<String>,
 }
 
 /// A request that is made here.
@@ -121,6 +123,7 @@ impl S3Client {
             folder,
             url: what,
             protection: tokio::sync::OnceCell::new(),
+            has_no_versions: AtomicBool::new(false),
             lock_s: AtomicU64::new(0),
         })
     }
@@ -158,7 +161,11 @@ impl S3Client {
     pub async fn get(&self, op: Op, what: &str, key: &str, limit: u64) -> Result<Bytes, TargetError> {
         match self.get_plain(op, what, key, limit).await {
             Err(e) if e.is_not_found() => match self.newest(op, what, key).await? {
-                Some(hidden) => self.get_version(op, what, key, limit, Some(hidden.id)).await,
+                Some(hidden) => match self.get_version(op, what, key, limit, Some(hidden.id)).await {
+                    // A key may list versions and not read them. That must not stop a search for visible zones.
+                    Err(TargetError::Denied { .. } | TargetError::Archived { .. }) => Err(e),
+                    read => read,
+                },
                 None => Err(e),
             },
             other => other,
@@ -247,10 +254,21 @@ impl S3Client {
         match self.store.put_opts(&self.path(key), PutPayload::from(bytes), options).await {
             Ok(_) => Ok(()),
             Err(e) => match find(&e) {
-                Some(WireError::Status { status, .. }) if matches!(status.as_u16(), 409 | 412) => Ok(()),
-                _ => Err(failed(op, what, &e)),
+                Some(refusal) => self.unless_present(op, what, key, refusal).await,
+                None => Err(failed(op, what, &e)),
             },
         }
+    }
+
+    /// The result of a conditional put that was refused. Only 412 proves that the object exists. Stores answer 409
+    /// both for that and for a put that collided with another request.
+    pub(super) async fn unless_present(&self, op: Op, what: &str, key: &str, e: &WireError) -> Result<(), TargetError> {
+        let is_present = match e {
+            WireError::Status { status: StatusCode::PRECONDITION_FAILED, .. } => true,
+            WireError::Status { status: StatusCode::CONFLICT, .. } => self.len(op, what, key).await?.is_some(),
+            _ => false,
+        };
+        if is_present { Ok(()) } else { Err(of_wire(op, what, e)) }
     }
 
     /// Removes an object; succeeds if missing.
@@ -355,9 +373,30 @@ impl S3Client {
             .await
     }
 
-    /// One page of what is below a folder, by names relative to it; with `folders`, of the folders directly in it.
-    /// The names begin with `start`.
-    pub async fn page(
+    /// All that is below a folder, by names relative to it; with `folders`, the folders directly in it instead. The
+    /// names begin with `start`.
+    pub async fn names(&self, folder: &str, start: &str, folders: bool) -> Result<Vec<(String, u64)>, TargetError> {
+        let what = folder.to_owned();
+        let mut all = Vec::new();
+        let mut token = None;
+        for _ in 0..PAGES_MAX {
+            let KeyPage { mut names, next } = self.page(folder, start, folders, token).await?;
+            all.append(&mut names);
+            let len = all.len() as u64;
+            if all.len() > NAMES_MAX {
+                return Err(TargetError::TooLarge { op: Op::List, what, len, limit: NAMES_MAX as u64 });
+            }
+            match next {
+                Some(next) => token = Some(next),
+                None => return Ok(all),
+            }
+        }
+        // An endless series of empty pages.
+        let reason = t!("the server returns an endless listing");
+        Err(TargetError::Protocol { op: Op::List, what, reason })
+    }
+
+    async fn page(
         &self,
         folder: &str,
         start: &str,
@@ -486,7 +525,14 @@ pub(super) fn of_wire(op: Op, what: &str, e: &WireError) -> TargetError {
         "AccountProblem" | "NotSignedUp" => TargetError::Auth { op, what: owned, reason },
         // Some return this with a success status.
         "AccessDenied" => TargetError::Denied { op, what: owned, source: std::io::Error::other(reason) },
+        "PublicEndpointForbidden" => {
+            let reason = t!("{reason}: bind a domain of your own to the bucket, and use the URL \
+                 s3://DOMAIN/BUCKET?addressing=domain");
+            TargetError::Protocol { op, what: owned, reason }
+        }
         "NoSuchKey" | "NoSuchUpload" => TargetError::NotFound { op, what: owned },
+        // Wasabi reports a broken connection so, and the answer to a HEAD has no code that says it.
+        _ if *status == StatusCode::GONE => TargetError::Unreachable { op, what: owned, reason },
         _ if status.is_redirection() || code == "AuthorizationHeaderMalformed" => {
             let reason = t!("{reason}: is the bucket in another region? Add ?region=NAME to the URL");
             TargetError::Protocol { op, what: owned, reason }

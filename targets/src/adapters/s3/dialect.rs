@@ -60,6 +60,8 @@ pub(super) struct BucketClient {
     credential: AwsCredential,
     tls: bool,
     pub bucket: String,
+    /// The host stands for the bucket, so no request names it.
+    has_own_domain: bool,
     /// The dialect that the URL alone suggests.
     first: Dialect,
     dialect: Mutex<Dialect>,
@@ -80,7 +82,8 @@ impl BucketClient {
         let region = url.region().to_owned();
         let first = Dialect { host, region, named_host: false, plain_puts: false };
         let dialect = Mutex::new(first.clone());
-        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), first, dialect }
+        let has_own_domain = url.has_own_domain;
+        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), has_own_domain, first, dialect }
     }
 
     /// The dialect as a text, if the bucket corrected it.
@@ -122,20 +125,17 @@ impl BucketClient {
         let scheme = if self.tls { "https" } else { "http" };
         let server = format!("{scheme}://{}", dialect.host);
         let host = named_host(&self.bucket, &dialect.host);
-        let (signed, url) = match dialect.named_host {
-            true => {
-                let rest = if request.rest.starts_with('/') { "" } else { "/" };
-                let signed = format!("{scheme}://{host}{rest}{}", request.rest);
-                // A server without a name is reached by its address.
-                let url =
-                    if is_nameless(&dialect.host) { format!("{server}{rest}{}", request.rest) } else { signed.clone() };
-                (signed, url)
-            }
-            false => {
-                let url = format!("{server}/{}{}", self.bucket, request.rest);
-                (url.clone(), url)
-            }
+        let slash = if request.rest.starts_with('/') { "" } else { "/" };
+        let without_bucket = format!("{server}{slash}{}", request.rest);
+        let signed = if self.has_own_domain {
+            without_bucket.clone()
+        } else if dialect.named_host {
+            format!("{scheme}://{host}{slash}{}", request.rest)
+        } else {
+            format!("{server}/{}{}", self.bucket, request.rest)
         };
+        // A server without a name is reached by its address.
+        let url = if dialect.named_host && is_nameless(&dialect.host) { without_bucket } else { signed.clone() };
         let mut http = HttpRequest::new(HttpRequestBody::from(request.body.clone()));
         *http.method_mut() = request.method.clone();
         *http.uri_mut() = signed.parse().map_err(|_| nonsense())?;
@@ -197,6 +197,11 @@ fn host_in(host: &str, region: &str) -> Option<String> {
     AMAZON.iter().find(|tail| split(host).0.ends_with(*tail)).map(|tail| format!("s3.{region}{tail}"))
 }
 
+/// Whether the store lacks a feature that the request needs.
+pub(super) fn is_not_implemented(e: &WireError) -> bool {
+    matches!(e, WireError::Status { status, code, .. } if status.as_u16() == 501 || code == "NotImplemented")
+}
+
 /// A better dialect, if an answer names one.
 fn learn(dialect: &Dialect, request: &BucketRequest, e: &WireError) -> Option<Dialect> {
     let WireError::Status { status, code, region, .. } = e else { return None };
@@ -212,8 +217,7 @@ fn learn(dialect: &Dialect, request: &BucketRequest, e: &WireError) -> Option<Di
         }
     }
     better.named_host |= NAMED_HOST.contains(&code.as_str());
-    let unknown = status.as_u16() == 501 || code == "NotImplemented";
-    better.plain_puts |= unknown && request.headers.contains_key(header::IF_NONE_MATCH);
+    better.plain_puts |= is_not_implemented(e) && request.headers.contains_key(header::IF_NONE_MATCH);
     (better != *dialect).then_some(better)
 }
 

@@ -14,8 +14,9 @@ use jiff::civil::DateTime;
 use serde::Deserialize;
 
 use super::client::{S3Client, S3Request, encode, of_wire};
+use super::old_versions::ObjectVersion;
 use crate::errors::{Op, TargetError};
-use crate::limits::{COPY_LEN_MAX, MARKS_MAX, NAMES_MAX, PAGES_MAX};
+use crate::limits::{COPY_LEN_MAX, MARKS_MAX};
 use crate::target::Protection;
 use crate::transfer::net::{WireError, request_ms};
 use crate::transfer::xml;
@@ -32,25 +33,6 @@ pub(crate) enum ObjectLocking {
     Locked,
     /// It is removed soon.
     Plain,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct ObjectVersion {
-    /// Name below the target's folder.
-    pub key: String,
-    pub id: String,
-    pub len: u64,
-    /// The newest entry of its key. If that is a delete marker, the object is hidden.
-    pub latest: bool,
-    /// When it was put, in seconds since 1970.
-    pub put_s: Option<u64>,
-}
-
-/// Versions and delete markers; the newest of each key comes first.
-#[derive(Debug, Default)]
-pub(super) struct VersionListing {
-    pub versions: Vec<ObjectVersion>,
-    pub markers: Vec<ObjectVersion>,
 }
 
 pub(super) fn is_denied(e: &WireError) -> bool {
@@ -85,40 +67,36 @@ impl S3Client {
     /// How the bucket treats deleted objects. It is asked once.
     pub async fn protection(&self, op: Op, what: &str) -> Result<Protection, TargetError> {
         let ask = || async {
-            let locks = self.answers("object-lock", "ObjectLockEnabled", ENABLED).await?;
-            let versions = match locks {
+            let locks = self.setting(op, what, "object-lock", "ObjectLockEnabled").await?.map(|text| text == ENABLED);
+            if locks == Some(true) {
                 // A bucket that locks has versions.
-                Some(true) => Some(true),
-                _ => self.answers("versioning", "Status", ENABLED).await?,
-            };
-            Ok(Protection { versions, locks, kept_days: None })
+                return Ok(Protection { versions: Some(true), locks, kept_days: None });
+            }
+            let status = self.setting(op, what, "versioning", "Status").await?;
+            // Suspending versioning, as an intruder may do, keeps the versions that exist.
+            if status.as_deref().is_some_and(|status| status != ENABLED && status != "Suspended") {
+                self.has_no_versions.store(true, Ordering::Relaxed);
+            }
+            Ok(Protection { versions: status.map(|status| status == ENABLED), locks, kept_days: None })
         };
-        self.protection.get_or_try_init(ask).await.copied().map_err(|e| of_wire(op, what, &e))
+        self.protection.get_or_try_init(ask).await.copied()
     }
 
-    /// Whether the bucket may have earlier versions. Suspending versioning, as an intruder may do, keeps those that
-    /// exist.
-    pub async fn may_have_versions(&self, op: Op, what: &str) -> Result<bool, TargetError> {
-        if self.protection(op, what).await?.versions != Some(false) {
-            return Ok(true);
-        }
-        let is_suspended =
-            self.answers("versioning", "Status", "Suspended").await.map_err(|e| of_wire(op, what, &e))?;
-        Ok(is_suspended == Some(true))
-    }
-
-    /// Whether an element of the bucket's configuration has this value; `None`: it does not let us ask.
-    async fn answers(&self, about: &str, element: &str, value: &str) -> Result<Option<bool>, WireError> {
+    /// An element of the bucket's configuration. It is empty if it is not set, and `None` if we may not ask.
+    async fn setting(&self, op: Op, what: &str, about: &str, element: &str) -> Result<Option<String>, TargetError> {
         match self.ask(S3Request::get(None, about.to_owned())).await {
-            Ok(answer) => Ok(Some(xml::text_of(&answer.body, element).is_some_and(|text| text == value))),
+            Ok(answer) => Ok(Some(xml::text_of(&answer.body, element).unwrap_or_default())),
             Err(e) if is_denied(&e) => Ok(None),
             // A store that does not know the request lacks the feature.
             Err(WireError::Status { status, code, .. })
                 if matches!(status.as_u16(), 400 | 404 | 405 | 501) && code != "NoSuchBucket" =>
             {
-                Ok(Some(false))
+                Ok(Some(String::new()))
             }
-            Err(e) => Err(e),
+            Err(e) => match of_wire(op, what, &e) {
+                TargetError::Denied { .. } => Ok(None),
+                e => Err(e),
+            },
         }
     }
 
@@ -179,7 +157,7 @@ impl S3Client {
         }
         match self.locked(own, keep).await {
             Ok(_) => Ok(()),
-            Err(WireError::Status { status, .. }) if new && matches!(status.as_u16(), 409 | 412) => Ok(()),
+            Err(e) if new => self.unless_present(op, what, key, &e).await,
             Err(e) => Err(of_wire(op, what, &e)),
         }
     }
@@ -223,56 +201,6 @@ impl S3Client {
         self.locked(own, ObjectLocking::Plain).await.map(|_| true)
     }
 
-    /// All versions and delete markers below a prefix, by names below the target's folder.
-    pub async fn versions(&self, op: Op, what: &str, prefix: &str) -> Result<VersionListing, TargetError> {
-        let mut all = VersionListing::default();
-        let mut from = String::new();
-        let full = format!("{}{prefix}", self.folder);
-        for _ in 0..PAGES_MAX {
-            let query = format!("versions=&max-keys=1000&prefix={}{from}", encode(&full, false));
-            let answer = self.ask(S3Request::get(None, query)).await.map_err(|e| of_wire(op, what, &e))?;
-            let page: VersionsPage = quick_xml::de::from_reader(&*answer.body).map_err(|_| nonsense(op, what))?;
-            let mine = |row: VersionRow| {
-                let key = row.key.strip_prefix(&self.folder).filter(|k| k.starts_with(prefix))?.to_owned();
-                Some(ObjectVersion {
-                    key,
-                    id: row.id,
-                    len: row.size,
-                    latest: row.latest,
-                    put_s: parse_utc(&row.modified),
-                })
-            };
-            all.versions.extend(page.versions.into_iter().filter_map(mine));
-            all.markers.extend(page.markers.into_iter().filter_map(mine));
-            let len = (all.versions.len() + all.markers.len()) as u64;
-            if len > NAMES_MAX as u64 {
-                return Err(TargetError::TooLarge { op, what: what.to_owned(), len, limit: NAMES_MAX as u64 });
-            }
-            if !page.truncated {
-                return Ok(all);
-            }
-            let Some(key) = page.next_key else { return Ok(all) };
-            from = format!("&key-marker={}", encode(&key, false));
-            if let Some(id) = page.next_id.filter(|id| !id.is_empty()) {
-                from = format!("{from}&version-id-marker={}", encode(&id, false));
-            }
-        }
-        Err(nonsense(op, what))
-    }
-
-    /// The newest version of an object that a delete marker hides; `None` if none is there, or the bucket keeps none.
-    pub async fn newest(&self, op: Op, what: &str, key: &str) -> Result<Option<ObjectVersion>, TargetError> {
-        if self.protection(op, what).await?.versions != Some(true) {
-            return Ok(None);
-        }
-        match self.versions(op, what, key).await {
-            Ok(all) => Ok(all.versions.into_iter().find(|v| v.key == key)),
-            // Without the right to list versions, a hidden object counts as missing.
-            Err(TargetError::Denied { .. }) => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-
     /// Permanently removes one version or delete marker.
     pub async fn remove_version(&self, v: &ObjectVersion) -> Result<(), WireError> {
         let query = format!("versionId={}", encode(&v.id, false));
@@ -312,7 +240,7 @@ impl S3Client {
     }
 }
 
-fn nonsense(op: Op, what: &str) -> TargetError {
+pub(super) fn nonsense(op: Op, what: &str) -> TargetError {
     TargetError::Protocol { op, what: what.to_owned(), reason: t!("its response cannot be parsed") }
 }
 
@@ -320,34 +248,6 @@ fn nonsense(op: Op, what: &str) -> TargetError {
 struct Begun {
     #[serde(rename = "UploadId")]
     upload: String,
-}
-
-#[derive(Deserialize)]
-struct VersionsPage {
-    #[serde(rename = "IsTruncated", default)]
-    truncated: bool,
-    #[serde(rename = "NextKeyMarker")]
-    next_key: Option<String>,
-    #[serde(rename = "NextVersionIdMarker")]
-    next_id: Option<String>,
-    #[serde(rename = "Version", default)]
-    versions: Vec<VersionRow>,
-    #[serde(rename = "DeleteMarker", default)]
-    markers: Vec<VersionRow>,
-}
-
-#[derive(Deserialize)]
-struct VersionRow {
-    #[serde(rename = "Key")]
-    key: String,
-    #[serde(rename = "VersionId")]
-    id: String,
-    #[serde(rename = "IsLatest")]
-    latest: bool,
-    #[serde(rename = "Size", default)]
-    size: u64,
-    #[serde(rename = "LastModified", default)]
-    modified: String,
 }
 
 fn now_s() -> u64 {
@@ -363,7 +263,7 @@ fn utc(s: u64) -> String {
 }
 
 /// The inverse of [`utc`]. Fractions of a second are cut off.
-fn parse_utc(text: &str) -> Option<u64> {
+pub(super) fn parse_utc(text: &str) -> Option<u64> {
     let time: DateTime = text.strip_suffix('Z')?.parse().ok()?;
     u64::try_from(time.duration_since(EPOCH).as_secs()).ok()
 }

@@ -4,8 +4,8 @@
 //! Each round of [`protect`] restores what an attacker hid, extends the locks of live objects, and purges the old
 //! versions of what the zone deleted. It handles a bounded number of locks and purges; later rounds do the rest.
 //!
-//! Only hidden objects are purged, and of those only dead sectors and spent journal pieces. A visible sector that the
-//! zone does not know may be an upload that is not recorded yet.
+//! Only hidden objects are purged, and of those only dead sectors, spent journal pieces and the notes of uploads. A
+//! visible sector that the zone does not know may be an upload that is not recorded yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,9 +13,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::client::{S3Client, of_wire};
-use super::lock::{ObjectVersion, VersionListing, is_denied, is_protected};
+use super::lock::{is_denied, is_protected};
+use super::old_versions::{ObjectVersion, OldVersions, VersionListing};
 use super::sector_key;
-use crate::errors::{Op, TargetError};
+use crate::errors::{Op, TargetError, TargetRetry};
 use crate::journal::{self, JournalPiece};
 use crate::limits::{JOURNAL_HIDDEN_BEFORE_S, JOURNAL_PURGES_MAX, MARKS_MAX, PROTECTION_ROUND_MAX, REPLACED_MAX};
 use crate::target::{ObjectName, ProtectionReport};
@@ -58,11 +59,9 @@ fn by_key(all: &VersionListing) -> BTreeMap<&str, KeyHistory<'_>> {
 
 /// When an attack began at the earliest; `None` without a sign of one. The zone hides spent journals itself, but never
 /// the owner's key. So a hidden key shows that somebody else was at work.
-async fn attack_start_s(client: &S3Client, op: Op, alias: ZoneAlias) -> Result<Option<u64>, TargetError> {
-    let key = object_names::object(alias, ObjectName::OwnerKey);
-    let all = client.versions(op, &key, &key).await?;
-    let hidden_s = by_key(&all).get(key.as_str()).and_then(KeyHistory::hidden_s);
-    Ok(hidden_s.map(|hidden_s| hidden_s.saturating_sub(JOURNAL_HIDDEN_BEFORE_S)))
+fn attack_start_s(key: &str, versions: &VersionListing) -> Option<u64> {
+    let hidden_s = by_key(versions).get(key).and_then(KeyHistory::hidden_s)?;
+    Some(hidden_s.saturating_sub(JOURNAL_HIDDEN_BEFORE_S))
 }
 
 /// Whether an attacker hid a journal's piece. Any other hidden piece counts as spent, and is purged.
@@ -90,14 +89,12 @@ pub(super) async fn hidden_pieces(
 ) -> Result<Vec<(String, u64)>, TargetError> {
     let op = Op::List;
     let folder = format!("{}/", journal::folder(alias));
-    if client.protection(op, &folder).await?.versions != Some(true) {
+    let owner_key = object_names::object(alias, ObjectName::OwnerKey);
+    let attack_s = attack_start_s(&owner_key, &client.readable_versions(op, &owner_key, &owner_key).await?);
+    if attack_s.is_none() {
         return Ok(Vec::new());
     }
-    let attack_s = match attack_start_s(client, op, alias).await {
-        Ok(None) | Err(TargetError::Denied { .. }) => return Ok(Vec::new()),
-        attack_s => attack_s?,
-    };
-    let all = client.versions(op, &folder, &[&folder, prefix].concat()).await?;
+    let all = client.readable_versions(op, &folder, &[&folder, prefix].concat()).await?;
     let mut hidden = Vec::new();
     for (key, history) in by_key(&all) {
         if is_hidden_by_attack(history.hidden_s(), attack_s)
@@ -120,18 +117,20 @@ pub(super) async fn protect(
     let op = Op::Ask;
     let mut out = ProtectionReport::default();
     let protection = client.protection(op, client.url()).await?;
-    if protection.versions != Some(true) {
-        return Ok(out);
-    }
-    let sector_versions = match client.versions(op, client.url(), &format!("{}/", object_names::sectors(alias))).await {
-        // These credentials may not list versions, so no lock can be checked.
-        Err(TargetError::Denied { .. }) => return Ok(ProtectionReport { unlocked: living.len() as u64 + 1, ..out }),
-        listed => listed?,
+    let sector_folder = format!("{}/", object_names::sectors(alias));
+    let sector_versions = match client.old_versions(op, client.url(), &sector_folder).await {
+        OldVersions::Listed(all) => all,
+        OldVersions::None => return Ok(out),
+        OldVersions::Unknown(_) if protection.versions != Some(true) => return Ok(out),
+        OldVersions::Unknown(why) if why.retry() != TargetRetry::Operator => return Err(why),
+        // These credentials cannot list versions, so no lock can be checked.
+        OldVersions::Unknown(_) => return Ok(ProtectionReport { unlocked: living.len() as u64 + 1, ..out }),
     };
     let sectors = by_key(&sector_versions);
     let folder = format!("{}/", journal::folder(alias));
-    let piece_versions = client.versions(op, client.url(), &folder).await?;
-    let attack_s = attack_start_s(client, op, alias).await?;
+    let piece_versions = client.old_versions(op, client.url(), &folder).await.required()?;
+    let owner_key = object_names::object(alias, ObjectName::OwnerKey);
+    let attack_s = attack_start_s(&owner_key, &client.old_versions(op, &owner_key, &owner_key).await.required()?);
 
     // Pieces come first: once the owner's key is visible again, nothing tells attacked pieces from spent ones.
     let mut spent_pieces = Vec::new();
@@ -191,7 +190,22 @@ pub(super) async fn protect(
             break;
         }
     }
+    purge_notes(client, alias).await?;
     Ok(out)
+}
+
+/// Purges the notes of finished uploads. That of an interrupted one has held the last bytes of its sector.
+async fn purge_notes(client: &S3Client, alias: ZoneAlias) -> Result<(), TargetError> {
+    let folder = format!("{}/", object_names::incoming(alias));
+    let all = client.old_versions(Op::Ask, client.url(), &folder).await.required()?;
+    for history in by_key(&all).values().filter(|history| history.is_hidden()).take(PROTECTION_ROUND_MAX) {
+        // The report counts only the zone's data.
+        let mut uncounted = ProtectionReport { kept: history.versions.len() as u64, ..ProtectionReport::default() };
+        if !purge_history(client, history, &mut uncounted).await? {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Makes the newest version of a hidden object visible again. False if the bucket does not allow that.
@@ -220,7 +234,7 @@ async fn unhide_objects(
     }
     let mut present = Vec::new();
     for key in &keys {
-        let all = client.versions(Op::Ask, key, key).await?;
+        let all = client.old_versions(Op::Ask, key, key).await.required()?;
         let histories = by_key(&all);
         let Some(history) = histories.get(key.as_str()) else { continue };
         let Some(newest) = history.versions.first() else { continue };
@@ -275,13 +289,7 @@ async fn purge_history(
 /// The earlier versions of an object, the newest first. There are none if the bucket has no versions, or does not let
 /// us list them.
 pub(super) async fn replaced(client: &S3Client, op: Op, key: &str, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
-    if client.protection(op, key).await?.versions != Some(true) {
-        return Ok(Vec::new());
-    }
-    let all = match client.versions(op, key, key).await {
-        Err(TargetError::Denied { .. }) => return Ok(Vec::new()),
-        all => all?,
-    };
+    let all = client.readable_versions(op, key, key).await?;
     let mut out = Vec::new();
     let older = all.versions.iter().filter(|v| v.key == key && !v.latest && (1..=limit).contains(&v.len));
     for version in older.take(REPLACED_MAX) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use zoneward_base::ids::{TargetId, ZoneAlias};
 
 use super::client::S3Client;
+use super::old_versions::{ObjectVersion, OldVersions};
 use super::{S3Reader, S3Target, sector_key};
 use crate::credentials::Credentials;
 use crate::deleted_files::{DeletedFilesUnavailable, VersionedStore, sector_of};
@@ -23,17 +24,18 @@ impl S3Target {
     pub(crate) fn open_kept(url: &S3Url, credentials: Option<&Credentials>) -> Result<Self, DeletedFilesUnavailable> {
         let op = Op::OpenTarget;
         let client = Arc::new(S3Client::new(url, credentials)?);
-        if !run(&client, op, client.url(), |c| async move { c.may_have_versions(op, c.url()).await })? {
-            return Err(DeletedFilesUnavailable::DeletesAtOnce);
-        }
-        let id = marker::opened(client.url(), run(&client, op, client.url(), first_marker)?, None)?;
+        let list = |c: Arc<S3Client>| async move { Ok(c.old_versions(op, c.url(), MARKER).await) };
+        let markers = match run(&client, op, client.url(), list)? {
+            OldVersions::None => return Err(DeletedFilesUnavailable::DeletesAtOnce),
+            found => found.required()?.versions,
+        };
+        let id = marker::opened(client.url(), run(&client, op, client.url(), |c| first_marker(c, markers))?, None)?;
         Ok(Self { client, id })
     }
 }
 
-async fn first_marker(c: Arc<S3Client>) -> Result<Option<TargetId>, TargetError> {
+async fn first_marker(c: Arc<S3Client>, mut all: Vec<ObjectVersion>) -> Result<Option<TargetId>, TargetError> {
     let op = Op::OpenTarget;
-    let mut all = c.versions(op, c.url(), MARKER).await?.versions;
     all.retain(|v| v.key == MARKER && (1..=MARKER_LEN_MAX).contains(&v.len));
     for version in all.into_iter().rev().take(REPLACED_MAX) {
         let bytes = c.range(op, c.url(), MARKER, 0..version.len, Some(version.id)).await?;
@@ -59,8 +61,9 @@ fn key_of(alias: ZoneAlias, name: &str) -> Option<String> {
 impl VersionedStore for S3Target {
     fn kept_files(&self, alias: ZoneAlias) -> Result<Vec<KeptFile>, TargetError> {
         let folder = format!("{}/", object_names::zone(alias));
-        let listed =
-            self.run(Op::List, self.client.url(), |c| async move { c.versions(Op::List, c.url(), &folder).await })?;
+        let listed = self.run(Op::List, self.client.url(), |c| async move {
+            c.old_versions(Op::List, c.url(), &folder).await.required()
+        })?;
         let mut all = Vec::new();
         // The oldest first, because the times have only seconds.
         for v in listed.versions.into_iter().rev() {

@@ -178,12 +178,9 @@ impl ServerLink {
         let server = heard.clone();
         // A fixed timeout would end a handshake that only waits behind our own uploads in a router's queue.
         let watched = MapFutureLayer::new(move |connecting| watch_connect(Watchdog::new(&server), timing, connecting));
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(pinned_config(pin.unwrap_or_default())?)
+        let client = crate::http_client::pinned_client(pinned_config(pin.unwrap_or_default())?)
             .default_headers(HeaderMap::from_iter([(AUTHORIZATION, token)]))
             .http1_only()
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
             // The watchdog decides when to give up. By default, the kernel would do so after 30 s.
             .tcp_user_timeout(None)
             .tcp_keepalive(None)

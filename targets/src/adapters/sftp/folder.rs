@@ -142,6 +142,16 @@ impl RemoteFolder {
         Parents::ask(s, &self.path(""), 0, SftpSession::find).make()
     }
 
+    /// The directories that [`Self::make_root`] would create, the outermost first.
+    pub fn missing_root(&self, s: &SftpSession) -> Result<Vec<String>, SftpError> {
+        if s.find(&self.root).wait()?.is_some() {
+            return Ok(Vec::new());
+        }
+        let inside = self.path("");
+        let missing = Parents::ask(s, &inside, 0, SftpSession::find).missing()?;
+        Ok(missing.into_iter().map(str::to_owned).collect())
+    }
+
     pub fn read_marker(&self, op: Op) -> Result<Option<TargetId>, TargetError> {
         let what = self.line.url();
         marker::found(op, what, self.get(op, what, &self.path(marker::NAME), MARKER_LEN_MAX))

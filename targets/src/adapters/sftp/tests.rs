@@ -62,6 +62,18 @@ fn sftp_passes_the_conformance_suite() {
 }
 
 #[test]
+fn an_undone_setup_leaves_neither_files_nor_folders() {
+    let Some(server) = Sshd::start() else { return };
+    let survey = crate::survey(&Url::Sftp(url(&server)), Some(&right(&server))).unwrap().unwrap();
+    let target = made(&server);
+    let alias = ZoneAlias::random();
+    target.put_object(alias, ObjectName::OwnerKey, b"key").unwrap();
+    assert!(server.dir.path().join("a b/target/zones").exists());
+    survey.undo(target.id(), alias, true).unwrap();
+    assert!(!server.dir.path().join("a b").exists());
+}
+
+#[test]
 fn a_directory_target_reads_what_sftp_wrote() {
     let Some(server) = Sshd::start() else { return };
     let target = made(&server);

@@ -161,6 +161,11 @@ impl SftpSession {
         self.ask(about(13, path), done)
     }
 
+    /// Removes an empty directory.
+    pub fn remove_dir(&self, path: &str) -> SftpAnswer<()> {
+        self.ask(about(15, path), done)
+    }
+
     /// Renames a file to a name that is free.
     pub fn rename_new(&self, from: &str, to: &str) -> SftpAnswer<()> {
         self.ask(about(18, from).string(to.as_bytes()), done)

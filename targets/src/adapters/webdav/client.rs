@@ -26,6 +26,7 @@ const LISTING_LEN_MAX: u64 = 4 * ANSWER_LEN_MAX;
 const PAGES_MAX: usize = 2000;
 /// Folders remembered as created.
 const MADE_MAX: usize = 4096;
+const DEPTH: header::HeaderName = header::HeaderName::from_static("depth");
 const LIST: &str = "<?xml version=\"1.0\" encoding=\"utf-8\"?><propfind xmlns=\"DAV:\"><prop><resourcetype/>\
                     <getcontentlength/></prop></propfind>";
 
@@ -123,7 +124,14 @@ impl DavClient {
 
     async fn send(&self, ask: &WireRequest) -> Result<HttpAnswer, WireError> {
         self.keep_pace().await;
-        self.wire.ask(ask).await
+        let is_read = matches!(ask.method.as_str(), "GET" | "PROPFIND");
+        match self.wire.ask(ask).await {
+            // Jianguoyun answers so if the parent folder is missing too.
+            Err(WireError::Status { status: StatusCode::CONFLICT, code, .. }) if is_read => {
+                Err(WireError::status(StatusCode::NOT_FOUND, code))
+            }
+            answer => answer,
+        }
     }
 
     async fn keep_pace(&self) {
@@ -222,7 +230,7 @@ impl DavClient {
         if !self.wire.leads_to_drive() {
             return Ok(());
         }
-        let depth = [(header::HeaderName::from_static("depth"), "0")];
+        let depth = [(DEPTH, "0")];
         let answer = self.ask("PROPFIND", path, &depth, Bytes::new(), ANSWER_LEN_MAX).await;
         match answer.map_err(|e| e.to_target(op, what)) {
             Err(TargetError::NotFound { op, what }) => {
@@ -245,8 +253,21 @@ impl DavClient {
     pub async fn delete(&self, op: Op, what: &str, path: &str) -> Result<(), TargetError> {
         match self.ask("DELETE", path, &[], Bytes::new(), ANSWER_LEN_MAX).await {
             Ok(_) => Ok(()),
-            Err(e) => Some(e.to_target(op, what)).filter(|e| !e.is_not_found()).map_or(Ok(()), Err),
+            Err(e) => self.unless_missing(op, what, path, &e).await,
         }
+    }
+
+    /// The result of a removal that was refused. A 409 may mean that a parent folder is missing, or a real conflict.
+    async fn unless_missing(&self, op: Op, what: &str, path: &str, e: &WireError) -> Result<(), TargetError> {
+        let failure = e.to_target(op, what);
+        let is_missing = match e {
+            WireError::Status { status: StatusCode::CONFLICT, .. } => {
+                let answer = self.ask("PROPFIND", path, &[(DEPTH, "0")], Bytes::new(), ANSWER_LEN_MAX).await;
+                answer.is_err_and(|e| e.to_target(op, what).is_not_found())
+            }
+            _ => failure.is_not_found(),
+        };
+        if is_missing { Ok(()) } else { Err(failure) }
     }
 
     /// Removes a folder recursively; succeeds if it is missing. Its URL ends with a slash, which some servers require.
@@ -259,7 +280,7 @@ impl DavClient {
                 Err(TargetError::Protocol { op, what: what.to_owned(), reason })
             }
             Ok(_) => Ok(()),
-            Err(e) => Some(e.to_target(op, what)).filter(|e| !e.is_not_found()).map_or(Ok(()), Err),
+            Err(e) => self.unless_missing(op, what, &format!("{path}/"), &e).await,
         }
     }
 
@@ -304,10 +325,18 @@ impl DavClient {
         }
     }
 
+    /// Refuses credentials that may not list the target's own folder. They could neither find nor remove a backup.
+    pub async fn must_list_root(&self) -> Result<(), TargetError> {
+        match self.ask_root("PROPFIND", 0, &[(DEPTH, "1")]).await {
+            // It may have many other files, and a drive may list a new folder late.
+            Ok(_) | Err(WireError::Endless(_) | WireError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
+            Err(e) => Err(e.to_target(Op::List, &self.url)),
+        }
+    }
+
     /// `page` is empty, or the query of a further page.
     async fn propfind(&self, folder: &str, page: &str) -> Result<HttpAnswer, WireError> {
-        let headers =
-            [(header::HeaderName::from_static("depth"), "1"), (header::CONTENT_TYPE, "application/xml; charset=utf-8")];
+        let headers = [(DEPTH, "1"), (header::CONTENT_TYPE, "application/xml; charset=utf-8")];
         self.ask(
             "PROPFIND",
             &format!("{folder}/{page}"),
@@ -328,6 +357,48 @@ impl DavClient {
             last = self.make_one(op, what, &format!("{url}/")).await;
         }
         last
+    }
+
+    /// The number of folders at the end of the target's path that the server reports as missing. `None` if it does not
+    /// say whether the target's own folder exists.
+    pub async fn missing_root_folders(&self, op: Op) -> Option<usize> {
+        for up in 0..self.root.len() {
+            match self.ask_root("PROPFIND", up, &[(DEPTH, "0")]).await.map_err(|e| e.to_target(op, &self.url)) {
+                Err(e) if e.is_not_found() => {}
+                Err(_) if up == 0 => return None,
+                _ => return Some(up),
+            }
+        }
+        Some(self.root.len())
+    }
+
+    /// Removes the folder that is `up` levels above the target's own, if it is empty. Returns whether it is gone.
+    pub async fn remove_empty_root_folder(&self, op: Op, up: usize) -> Result<bool, TargetError> {
+        let Some(name) = self.root.iter().nth_back(up) else { return Ok(false) };
+        let failed = |e: WireError| e.to_target(op, &self.url);
+        let listing = match self.ask_root("PROPFIND", up, &[(DEPTH, "1")]).await.map_err(failed) {
+            Err(e) if e.is_not_found() => return Ok(true),
+            listing => listing?,
+        };
+        if !read_listing(&listing.body, name).is_some_and(|entries| entries.is_empty()) {
+            return Ok(false);
+        }
+        self.ask_root("DELETE", up, &[]).await.map(|_| true).map_err(failed)
+    }
+
+    /// A request about the folder that is `up` levels above the target's own.
+    async fn ask_root(
+        &self,
+        method: &str,
+        up: usize,
+        headers: &[(header::HeaderName, &str)],
+    ) -> Result<HttpAnswer, WireError> {
+        let mut url = format!("{}/", self.server);
+        for name in self.root.iter().take(self.root.len().saturating_sub(up)) {
+            let _ = write!(url, "{}/", encode(name));
+        }
+        let ask = WireRequest { url, ..self.request(method, "", headers, Bytes::new(), LISTING_LEN_MAX)? };
+        self.send(&ask).await
     }
 
     async fn make_one(&self, op: Op, what: &str, url: &str) -> Result<(), TargetError> {

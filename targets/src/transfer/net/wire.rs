@@ -5,6 +5,7 @@
 
 mod rclone;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use std::time::{Duration, SystemTime};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use http::{HeaderMap, Method, StatusCode, header};
-use reqwest::Url;
+use parking_lot::Mutex;
+use reqwest::{Certificate, Url};
 use zoneward_base::message::{Text, messages};
 
 use super::body::PacedBody;
@@ -23,6 +25,7 @@ use super::watchdog::{LastHeard, Watchdog};
 use crate::adapters::rclone::Rclone;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
+use crate::http_client::HttpRoute;
 use crate::limits::{
     ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, OPEN_TIME, PARTS_IN_FLIGHT, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES,
 };
@@ -64,7 +67,10 @@ pub(crate) enum RefusalKind {
 /// The meanings of S3's error codes. They count before the status.
 const CODES: [(RefusalKind, &[&str]); 5] = [
     (RefusalKind::Archived, &["InvalidObjectState", "BlobArchived"]),
-    (RefusalKind::Passes, &["RequestTimeout", "InternalError", "OperationAborted"]),
+    (
+        RefusalKind::Passes,
+        &["RequestTimeout", "InternalError", "OperationAborted", "ConditionalRequestConflict", "ConnectionClosed"],
+    ),
     (
         RefusalKind::Throttled,
         &["SlowDown", "ServiceUnavailable", "Throttling", "RequestLimitExceeded", "TooManyRequests"],
@@ -107,8 +113,11 @@ pub(crate) fn meaning(status: StatusCode, code: &str, said: &str) -> RefusalKind
 
 /// A connection pool to one server, and what went over it.
 pub(crate) struct Wire {
-    client: reqwest::Client,
-    /// Takes the place of `client`, for a drive.
+    /// A redirect may lead to another route than that of the target's URL.
+    clients: Mutex<BTreeMap<HttpRoute, reqwest::Client>>,
+    /// The certificates that the user trusts.
+    ca: Vec<Certificate>,
+    /// Takes the place of `clients`, for a drive.
     rclone: Option<Arc<Rclone>>,
     /// Checks each successful response.
     look: AnswerCheck,
@@ -247,31 +256,11 @@ pub(crate) fn request_ms(bytes: u64) -> Duration {
 impl Wire {
     /// A pool without connections.
     pub fn new(credentials: Option<&Credentials>, what: &str, look: AnswerCheck) -> Result<Self, TargetError> {
-        let op = Op::OpenTarget;
-        let mut builder = reqwest::Client::builder()
-            .user_agent(concat!("zoneward/", env!("CARGO_PKG_VERSION")))
-            .http1_only()
-            .connect_timeout(Duration::from_millis(CONNECT_MS))
-            // A restarted router has forgotten this connection, and stays silent.
-            .tcp_user_timeout(SILENCE)
-            .tcp_keepalive(SILENCE / 4)
-            .tcp_keepalive_interval(SILENCE / 4)
-            .tcp_keepalive_retries(3)
-            // Followed here, without credentials.
-            .redirect(reqwest::redirect::Policy::none())
-            .pool_idle_timeout(Duration::from_secs(30));
-        if let Some(pem) = credentials.and_then(|c| c.get("ca")) {
-            let bad = |_| TargetError::Auth {
-                op,
-                what: what.to_owned(),
-                reason: t!("its ca is not a certificate in PEM format"),
-            };
-            builder = builder.tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem.as_bytes()).map_err(bad)?);
-        }
-        let client = builder.build().map_err(|e| TargetError::Io {
-            op,
+        let pem = credentials.and_then(|c| c.get("ca")).unwrap_or_default();
+        let ca = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|_| TargetError::Auth {
+            op: Op::OpenTarget,
             what: what.to_owned(),
-            source: io::Error::other(reasons(&e)),
+            reason: t!("its ca is not a certificate in PEM format"),
         })?;
         let sent = AtomicU64::new(0);
         let received = AtomicU64::new(0);
@@ -279,7 +268,8 @@ impl Wire {
         let url = what.to_owned();
         let pauses = Backoff::default();
         Ok(Self {
-            client,
+            clients: Mutex::default(),
+            ca,
             rclone: None,
             look,
             url,
@@ -290,6 +280,27 @@ impl Wire {
             secrets,
             open_time: OPEN_TIME,
         })
+    }
+
+    fn client_for(&self, url: &Url) -> Result<reqwest::Client, WireError> {
+        let route = HttpRoute::to(url);
+        let mut clients = self.clients.lock();
+        if let Some(client) = clients.get(&route) {
+            return Ok(client.clone());
+        }
+        let builder = route
+            .client(self.ca.clone())
+            .http1_only()
+            .connect_timeout(Duration::from_millis(CONNECT_MS))
+            // A restarted router has forgotten this connection, and stays silent.
+            .tcp_user_timeout(SILENCE)
+            .tcp_keepalive(SILENCE / 4)
+            .tcp_keepalive_interval(SILENCE / 4)
+            .tcp_keepalive_retries(3)
+            .pool_idle_timeout(Duration::from_secs(30));
+        let client = builder.build().map_err(|e| WireError::Unreachable(reasons(&e)))?;
+        clients.insert(route, client.clone());
+        Ok(client)
     }
 
     pub fn through(self, rclone: Arc<Rclone>) -> Self {
@@ -355,7 +366,7 @@ impl Wire {
     async fn ask_once(&self, ask: &WireRequest) -> Result<HttpAnswer, WireError> {
         let answer = match &self.rclone {
             Some(rclone) => Box::pin(self.ask_rclone(rclone, ask)).await,
-            None => self.exchange(&self.client, ask).await,
+            None => self.exchange(None, ask).await,
         };
         if let (Err(WireError::TimedOut(_)), Some(rclone)) = (&answer, self.rclone.clone()) {
             // Without a thread, the old server is tried again.
@@ -364,7 +375,8 @@ impl Wire {
         answer.and_then(|answer| (self.look)(ask, answer))
     }
 
-    async fn exchange(&self, client: &reqwest::Client, ask: &WireRequest) -> Result<HttpAnswer, WireError> {
+    /// `socket` is the client of a server that is not reached by its URL.
+    async fn exchange(&self, socket: Option<&reqwest::Client>, ask: &WireRequest) -> Result<HttpAnswer, WireError> {
         let mut url: Url = ask.url.parse().map_err(|_| WireError::Nonsense(t!("the URL cannot be used")))?;
         let mut headers = ask.headers.clone();
         if ask.method == Method::PUT || ask.method == Method::POST {
@@ -372,6 +384,10 @@ impl Wire {
             headers.insert(header::CONTENT_LENGTH, ask.body.len().into());
         }
         for _ in 0..=HOPS_MAX {
+            let client = match socket {
+                Some(client) => client.clone(),
+                None => self.client_for(&url)?,
+            };
             let mut request = reqwest::Request::new(ask.method.clone(), url.clone());
             request.headers_mut().clone_from(&headers);
             let watchdog = Watchdog::new(&self.heard);

@@ -93,8 +93,7 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
 impl GarageAdmin {
     pub fn new(socket: PathBuf, token: Zeroizing<String>, runtime: Handle) -> Result<Self> {
         // An open connection would keep the engine from ending.
-        let client = reqwest::Client::builder().unix_socket(socket).pool_max_idle_per_host(0);
-        let client = client.no_proxy().tls_certs_only([]).build();
+        let client = zoneward_targets::http_client::socket_client(socket).pool_max_idle_per_host(0).build();
         let client = client.map_err(|e| GarageError::Silent { call: "GetClusterStatus", why: chain(&e) })?;
         Ok(Self { client, token, runtime })
     }

@@ -213,6 +213,6 @@ fn line(step: ProbeStep, finding: ProbeFinding) -> TargetCheckLine {
             TargetCheckLine { other_zones: Some(others.len() as u64), zones, ..line }
         }
         ProbeFinding::Range(tried) => TargetCheckLine { tried: Some(tried), ..line },
-        ProbeFinding::Nothing => line,
+        ProbeFinding::Recoverable | ProbeFinding::Nothing => line,
     }
 }

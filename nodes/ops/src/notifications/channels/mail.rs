@@ -14,10 +14,11 @@ use lettre::transport::smtp::response::Response;
 use serde::{Deserialize, Serialize};
 use zoneward_base::message::Text;
 use zoneward_targets::how_to_certify;
+use zoneward_targets::http_client::is_loopback;
 use zoneward_zone::util::log::chain;
 
+use super::Undelivered;
 use super::send::{LIMIT, Message};
-use super::{Undelivered, is_loopback};
 
 /// Time for the answer to `QUIT`.
 const FAREWELL: Duration = Duration::from_secs(1);

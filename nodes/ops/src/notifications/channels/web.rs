@@ -2,17 +2,18 @@
 
 use aws_lc_rs::hmac;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Certificate, Client, RequestBuilder, Response, Url};
+use reqwest::{Certificate, RequestBuilder, Response, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zoneward_base::message::Text;
 use zoneward_targets::how_to_certify;
+use zoneward_targets::http_client::{HttpRoute, is_loopback};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::chain;
 
+use super::ChannelKind;
 use super::answer::WebAnswer;
 use super::send::{LIMIT, Message, MessageUrgency};
-use super::{ChannelKind, is_loopback};
 
 /// Bytes of an answer that are read. A chat's acknowledgement repeats the message.
 const ANSWER_LEN_MAX: usize = 64 << 10;
@@ -80,14 +81,7 @@ impl WebEndpoint {
 
     fn post(&self, url: Url) -> Result<RequestBuilder, Text> {
         let own = self.ca.as_deref().map(certificates).transpose()?.unwrap_or_default();
-        let client = Client::builder()
-            .user_agent(concat!("zoneward/", env!("CARGO_PKG_VERSION")))
-            .timeout(LIMIT)
-            // A token must not follow to another server.
-            .redirect(reqwest::redirect::Policy::none());
-        // Plain HTTP also works on a system without certificates.
-        let client = if url.scheme() == "http" { client.tls_certs_only(own) } else { client.tls_certs_merge(own) };
-        let client = if url.host_str().is_some_and(is_loopback) { client.no_proxy() } else { client };
+        let client = HttpRoute::to(&url).client(own).timeout(LIMIT);
         Ok(client.build().map_err(|e| chain(&e))?.post(url))
     }
 

@@ -44,6 +44,9 @@ pub fn export(g: &GlobalArgs, out: Out, a: &UserExportArgs) -> Result<i32, Failu
     apart(zone.home.dir(), std::slice::from_ref(&place.url))?;
     let others: Vec<Url> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
     separate(&place.url, &others)?;
+    if let Url::File(folder) = &place.url {
+        zoneward_ops::targets::missing_disk::refuse_unmounted(folder)?;
+    }
     if let Url::File(folder) = &place.url
         && let Some(source) = zone.state().sources.values().find(|s| folder.starts_with(path_of(&s.path)))
     {

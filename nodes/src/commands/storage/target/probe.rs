@@ -17,12 +17,13 @@ use crate::columns::{left, listed, word};
 use crate::commands::context;
 
 /// The steps, with their names in the output. `Range` is omitted, because it stores a sector on an empty target.
-const STEPS: [(ProbeStep, &str); 5] = [
+const STEPS: [(ProbeStep, &str); 6] = [
     (ProbeStep::Room, "can"),
     (ProbeStep::List, "answers"),
     (ProbeStep::Keep, "keeps"),
     (ProbeStep::Write, "writes"),
     (ProbeStep::Read, "reads"),
+    (ProbeStep::Recover, "recovers"),
 ];
 
 struct ProbeResult {
@@ -64,6 +65,7 @@ fn text(finding: ProbeFinding) -> Text {
         }
         ProbeFinding::Keeps(protection) => super::ls::protection_text(&protection),
         ProbeFinding::Moved(m) => t!("{} in {:.2} s: {}/s", bytes(m.len), m.seconds, bytes(m.per_second())),
+        ProbeFinding::Recoverable => t!("a recovery can read it with these credentials"),
         ProbeFinding::Nothing => t!("it has no sectors to read yet"),
         // None of the steps finds these.
         ProbeFinding::Zones(_) | ProbeFinding::Range(_) => Text::default(),

@@ -222,7 +222,7 @@ fn both_doubt_a_folder_in_a_source_and_miss_any_lost_copy() {
     }
     let done = p.cli.run("target test first --size 1MiB");
     assert_eq!((done.status.code(), &last_json(&done)["results"][1]["passed"]), (Some(7), &json!(false)));
-    assert_eq!(last_json(&done)["results"].as_array().unwrap().len(), 5, "the command line tries the rest");
+    assert_eq!(last_json(&done)["results"].as_array().unwrap().len(), 6, "the command line tries the rest");
     let lines = tested(&p.rest, &test)["lines"].take();
     assert_eq!([&lines[2]["step"], &lines[2]["state"]], ["list", "failed"]);
 

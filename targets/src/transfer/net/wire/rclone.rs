@@ -85,7 +85,7 @@ impl Drive<'_> {
     /// A request that needs the drive's listing: it reads, lists or deletes.
     async fn read(&self, ask: &WireRequest, path: &Path) -> Result<HttpAnswer, WireError> {
         self.await_listing(path).await?;
-        match self.wire.exchange(&self.sockets.files, ask).await {
+        match self.wire.exchange(Some(&self.sockets.files), ask).await {
             Ok(answer) if answer.status == StatusCode::MULTI_STATUS && !is_whole(&answer.body) => Err(self.failed()),
             Err(e) if is_missing(&e) && ask.method == Method::GET => {
                 Err(if self.is_listed(path).await? { self.failed() } else { e })
@@ -96,7 +96,7 @@ impl Drive<'_> {
     }
 
     async fn write(&self, ask: &WireRequest, path: &Path) -> Result<HttpAnswer, WireError> {
-        let e = match self.wire.exchange(&self.sockets.files, ask).await {
+        let e = match self.wire.exchange(Some(&self.sockets.files), ask).await {
             Ok(answer) => {
                 self.rclone.unlisted.add(path, Instant::now());
                 return Ok(answer);
@@ -146,14 +146,14 @@ impl Drive<'_> {
     async fn drop_cached_listing(&self, path: &Path) -> Result<(), WireError> {
         let file = percent_encode(path.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC).to_string();
         let forget = bare(Method::POST, format!("{TOP}vfs/forget?file={file}"));
-        self.wire.exchange(&self.sockets.control, &forget).await.map(drop).map_err(|e| self.unless_silent(e))
+        self.wire.exchange(Some(&self.sockets.control), &forget).await.map(drop).map_err(|e| self.unless_silent(e))
     }
 
     async fn is_listed(&self, path: &Path) -> Result<bool, WireError> {
         let url = format!("{TOP}{}", percent_encode(path.as_os_str().as_encoded_bytes(), IN_PATH));
         let mut look = bare(Method::from_bytes(b"PROPFIND").unwrap_or_default(), url);
         look.headers.insert(HeaderName::from_static("depth"), HeaderValue::from_static("0"));
-        match self.wire.exchange(&self.sockets.files, &look).await {
+        match self.wire.exchange(Some(&self.sockets.files), &look).await {
             Ok(_) => Ok(true),
             Err(e) if is_missing(&e) => Ok(false),
             Err(e) => Err(self.unless_silent(e)),

@@ -33,7 +33,8 @@ fn expect_range(asked: &HeaderMap, status: StatusCode, answer: &HeaderMap) -> Re
 impl Wire {
     /// Sends a request for a range. The answer must name exactly this range.
     pub async fn open_range(&self, ask: WireRequest) -> Result<OpenRange, WireError> {
-        let sent = self.client.get(ask.url).headers(ask.headers.clone()).send();
+        let url = ask.url.parse().map_err(|_| WireError::Nonsense(t!("the URL cannot be used")))?;
+        let sent = self.client_for(&url)?.get(url).headers(ask.headers.clone()).send();
         let watchdog = Watchdog::new(&self.heard);
         let response =
             in_time(&watchdog, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
