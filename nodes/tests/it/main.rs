@@ -64,10 +64,13 @@ mod storage {
     pub(crate) mod every_target;
     pub(crate) mod forget;
     pub(crate) mod heads;
+    mod hosted;
     pub(crate) mod locked_bucket;
     pub(crate) mod minio;
     pub(crate) mod over_s3;
     pub(crate) mod parity;
+    mod providers;
+    mod refused_targets;
     pub(crate) mod retention;
     pub(crate) mod rotating_disks;
     pub(crate) mod same_disk;

@@ -111,6 +111,13 @@ scripted! {
         a_full_drive_says_so_and_our_advice_frees_its_space,
         a_listing_that_lags_is_no_damage_and_a_lost_copy_is,
     }
+    on_google in "hosted_drives" with "rclone openssl" after "serve_google" {
+        a_zone_lives_through_a_disaster,
+        a_refused_zone_leaves_nothing_on_the_drive,
+    }
+    on_onedrive in "hosted_drives" with "rclone openssl" after "serve_onedrive" {
+        a_zone_lives_through_a_disaster,
+    }
     import in "imports" with "restic borg rsnapshot fusermount3 setfacl" after "true" {
         the_backups_of_restic_keep_their_dates,
         the_backups_of_borg_keep_their_dates,

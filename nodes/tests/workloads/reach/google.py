@@ -1,4 +1,4 @@
-"""Plays Google Drive for rclone's own client of it, as an HTTPS proxy on port 4003 that passes nothing on.
+"""Plays Google Drive for rclone's own client of it.
 
 It shows the folder `live`, where a link is a shortcut. Deleted files may go to `trash`, and count against the room there.
 The file `lag` has the seconds after which something new is listed, and `quota` the room in bytes. A name with `listed=N` is
@@ -10,21 +10,20 @@ import json
 import os
 import re
 import shutil
-import ssl
 import tempfile
 import time
 from datetime import UTC, datetime
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
+
+from drive_proxy import DriveProxy
 
 TOP = Path("live").resolve()
 FOLDER = "application/vnd.google-apps.folder"
 NO_ROOM = "The user's Drive storage quota has been exceeded."
 FULL = {"code": 403, "message": NO_ROOM, "errors": [{"reason": "storageQuotaExceeded", "message": NO_ROOM}]}
-tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-tls.load_cert_chain("google.pem")
+MISSING = {"code": 404, "message": "File not found"}
 made: dict[Path, float] = {}
 uploads: dict[Path, bytes] = {}
 
@@ -72,25 +71,8 @@ def store(path: Path, content: bytes) -> tuple[int, Any]:
     return 200, record(path)
 
 
-class Drive(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def do_CONNECT(self) -> None:
-        self.send_response(200)
-        self.end_headers()
-        with tls.wrap_socket(self.connection, server_side=True) as inner:
-            Drive(inner, self.client_address, self.server)
-        self.close_connection = True
-
-    def body(self) -> bytes:
-        if self.headers["Transfer-Encoding"] != "chunked":
-            return self.rfile.read(int(self.headers["Content-Length"] or 0))
-        pieces = []
-        while length := int(self.rfile.readline(), 16):
-            pieces.append(self.rfile.read(length + 2)[:-2])
-        self.rfile.readline()
-        return b"".join(pieces)
+class Drive(DriveProxy):
+    missing = MISSING
 
     def upload(self, known: Path | None, kind: str, body: bytes) -> tuple[int, Any]:
         if known and kind == "chunk":
@@ -111,9 +93,7 @@ class Drive(BaseHTTPRequestHandler):
     def download(self, path: Path) -> tuple[int, Any]:
         with open("requests", "a") as log:
             print(path.name, file=log)
-        content = path.read_bytes()
-        asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers["Range"] or "")
-        return (206, content[int(asked[1]) : int(asked[2] or len(content)) + 1]) if asked else (200, content)
+        return self.range_of(path.read_bytes())
 
     def work(self, body: bytes) -> tuple[int, Any]:
         url = urlsplit(self.path)
@@ -141,20 +121,5 @@ class Drive(BaseHTTPRequestHandler):
             return 200, deleted
         return self.download(path) if query.get("alt") == "media" else (200, record(path))
 
-    def do_GET(self) -> None:
-        self.extra: dict[str, str] = {}
-        try:
-            status, answer = self.work(self.body())
-        except FileNotFoundError:
-            status, answer = 404, {"error": {"code": 404, "message": "File not found"}}
-        content = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
-        self.send_response(status)
-        for name, value in (self.extra | {"Content-Length": str(len(content))}).items():
-            self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(content)
 
-    do_POST = do_PATCH = do_DELETE = do_GET
-
-
-ThreadingHTTPServer(("127.0.0.1", 4003), Drive).serve_forever()
+Drive.serve()

@@ -3,13 +3,6 @@
 # shellcheck source=/dev/null
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
-serve_google() {
-    mkdir -p live trash src
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=drive -keyout google.pem -out google.pem 2>/dev/null
-    printf '%s\n' '[drive]' 'type = drive' 'root_folder_id = id2e' 'pacer_min_sleep = 1ms' 'token = {"access_token": "x"}' >rclone.conf
-    export HTTPS_PROXY=http://127.0.0.1:4003 RCLONE_NO_CHECK_CERTIFICATE=true
-    in_background google 4003 python3 -S "$here/google.py"
-}
 only_target() {
     says 0 'in its trash' target add rclone://drive/Backups --name drive
     zoneward -q target remove first

@@ -53,3 +53,14 @@ serve_webdav() {
     in_background webdav "$1" setpriv --reuid=65534 --regid=65534 --clear-groups apache2 -DFOREGROUND -f "$PWD/dav/conf"
 }
 export RCLONE_CONFIG=$PWD/rclone.conf RCLONE_LOW_LEVEL_RETRIES=2 NO_PROXY=127.0.0.1
+
+# serve_hosted_drive NAME SETTING…: NAME.py plays a drive, which rclone knows as `drive:`.
+serve_hosted_drive() {
+    mkdir -p live trash src
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=drive -keyout drive.pem -out drive.pem 2>/dev/null
+    printf '%s\n' '[drive]' 'token = {"access_token": "x"}' "${@:2}" >rclone.conf
+    export HTTPS_PROXY=http://127.0.0.1:4003 RCLONE_NO_CHECK_CERTIFICATE=true
+    in_background "$1" 4003 python3 -BS "$(dirname "${BASH_SOURCE[0]}")/$1.py"
+}
+serve_google() { serve_hosted_drive google 'type = drive' 'root_folder_id = id2e' 'pacer_min_sleep = 1ms'; }
+serve_onedrive() { serve_hosted_drive onedrive 'type = onedrive' 'drive_id = d' 'drive_type = personal'; }
