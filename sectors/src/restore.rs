@@ -35,7 +35,6 @@ use crate::system::current_item::CurrentPath;
 use crate::tree::entry::{Entry, EntryKind, Meta, is_below};
 
 pub use dry_run::{DryRunFindings, PlannedAction, dry_run};
-pub use existing_entries::has_content;
 pub use in_order::{FilePiece, SequentialFileReader};
 pub use limits::{MissingPropertyGroup, MissingPropertyGroups};
 use parking_lot::Mutex;

@@ -15,11 +15,12 @@ use zoneward_sectors::extract::{
 };
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::is_zero;
-use zoneward_sectors::restore::{PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport};
+use zoneward_sectors::restore::{PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport, WantedEntry};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta};
 use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, ImageEntry};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::real;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::{chain, dropped};
 
@@ -27,14 +28,16 @@ use super::strays::in_use;
 use super::tree::join;
 use super::{below, date};
 use crate::safeguards::parent_access::ParentAccess;
+use crate::safeguards::private_parents::{Audience, ClosedParents};
 
 const DEPTH_MAX: usize = 256;
 
 /// A folder's content goes into `to`, and anything else goes there under its name. Special rights are left out.
+/// `top` is the entry at `path` in the image.
 pub fn restore(
     zone: &Zone,
     inside: &mut ImageBrowser,
-    top: ImageEntry,
+    (path, top): (&[u8], ImageEntry),
     to: &Path,
     overwrite: Overwrite,
     progress: &RestoreProgress,
@@ -42,6 +45,7 @@ pub fn restore(
     let is_dir = top.meta.kind == EntryKind::Dir;
     let is_new = !to.exists();
     let way = ParentAccess::to(to, b"", is_dir);
+    let closed_parents = closed_parents(inside, path, &top, &real(to))?;
     let root = ExtractRoot::open(to).map_err(RestoreError::from)?.with_overwrite(overwrite).with_needed(in_use(zone));
     let root = root.with_aside(Arc::new(DisplacedFolders::new(&date(now_ms()))), b"");
     let mut copy = ImageCopy {
@@ -52,10 +56,12 @@ pub fn restore(
         progress,
         report: RestoreReport::default(),
         rights: PrivilegeFilter::default(),
+        closed_parents,
         above: Vec::new(),
     };
     copy.entry(&top, if is_dir { b"" } else { &top.child.name })?;
-    let ImageCopy { mut report, rights, .. } = copy;
+    let ImageCopy { mut report, rights, closed_parents, .. } = copy;
+    report.restricted += closed_parents.restricted;
     root.sync().map_err(RestoreError::from)?;
     report.limits.add(&rights.taken);
     report.report_aside(&root);
@@ -67,6 +73,18 @@ pub fn restore(
         report.roots_only = way.hand_over().map(|folder| folder.into_os_string().into_encoded_bytes());
     }
     Ok(report)
+}
+
+/// Keeps out of the destination those whom the folders above `path` keep out in the image.
+fn closed_parents(
+    inside: &mut ImageBrowser,
+    path: &[u8],
+    top: &ImageEntry,
+    to: &Path,
+) -> Result<ClosedParents, ZoneError> {
+    let around = if top.meta.kind == EntryKind::Dir { to.parent().unwrap_or(to) } else { to };
+    let outer = Audience::behind(&inside.folders_above(path)?).unenforced_in(around);
+    Ok(ClosedParents::new(to.to_owned(), outer))
 }
 
 /// Whether the existing entry `now` stays without a look at its content.
@@ -87,6 +105,7 @@ struct ImageCopy<'a> {
     progress: &'a RestoreProgress,
     report: RestoreReport,
     rights: PrivilegeFilter,
+    closed_parents: ClosedParents,
     /// The inodes of the folders above. In a damaged file system, a folder may hold itself.
     above: Vec<u64>,
 }
@@ -109,6 +128,15 @@ impl ImageCopy<'_> {
         if !self.rights.pass(b"", &mut entry) {
             return Ok(());
         }
+        if self.above.is_empty() {
+            // A single file is the top too, although it has a name in the destination.
+            entry.path.clear();
+        }
+        // A folder that exists keeps its mode.
+        let above = entry.meta.kind == EntryKind::Dir && !self.is_new;
+        let mut wish = WantedEntry { above, ..entry.into() };
+        self.closed_parents.pass(&mut wish);
+        let entry = wish.entry;
         let meta = &entry.meta;
         let made = match meta.kind {
             EntryKind::Dir => self.folder(found, path, meta),

@@ -21,7 +21,7 @@
 //! | `planning::filter`, `safeguards::origin`, `safeguards::owners` | which entries come back, and with which rights and owners |
 //! | `safeguards::private_parents`, `safeguards::torn` | the protection of parent folders that are not restored; intact versions of torn files |
 //! | `pipeline` | the safeguards that all entries pass before they are written |
-//! | `safeguards::stored_on_disk` | the files on disk that a checkpoint holds already |
+//! | `safeguards::stored_on_disk`, `safeguards::content_check` | the files on disk that a checkpoint holds already; reading them to be sure |
 //! | `safeguards::parent_access`, `strays` | the folders above a destination; the files that `--delete` puts aside |
 //! | `ransomware_leftovers` | the corrupted files that an undo puts aside |
 //! | `work` | restores the branches of a plan |

@@ -5,11 +5,13 @@
 //! beside the folder, and swaps the two with a rename. Somebody may have saved files in the old tree, so that is
 //! compared with its checkpoint. Files that no checkpoint holds are put aside, and only the rest is ever deleted.
 //!
-//! Unchanged files are hard links between the versions, so an edit in place shows in the older ones too.
+//! Unchanged files are hard links between the versions, so an edit in place shows in the older ones too. An update
+//! knows them by size and time, and only `verify` reads them.
 //!
 //! The intent log must be durable before an exchange and before a deletion. The tree that is being built holds only
 //! stored content, and after a crash each of its files is checked again.
 
+mod access;
 mod build;
 mod changed_paths;
 mod compare;
@@ -18,6 +20,7 @@ mod last_good;
 mod layout;
 pub mod moving;
 mod tree;
+mod verify;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -28,7 +31,7 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_base::message::{Text, messages};
 use zoneward_model::limits::MIRROR_LIST_MAX;
-use zoneward_model::sources::mirrors::{MirrorReport, MirrorVersion};
+use zoneward_model::sources::mirrors::{MirrorReport, MirrorVersion, Verification};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::{LayerId, SourceId};
@@ -39,16 +42,21 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::StateDirError;
 use zoneward_zone::home::mirrors::{
-    MirrorContent, MirrorExchange, MirrorLock, MirrorLog, MirrorRecords, MirrorSubtree, OlderVersion, VersionStage,
+    MirrorContent, MirrorExchange, MirrorLock, MirrorLog, MirrorRecords, MirrorSubtree, OlderVersion, VerificationLog,
+    VersionStage,
 };
 use zoneward_zone::util::log::{chain, dropped};
 
+use self::access::MirrorAccess;
+use self::build::{Built, Donors};
 pub use self::changed_paths::UpdateTrail;
 pub use self::compare::{Divergence, PathSample};
 use self::compare::{SourceCatalogs, TreeAction};
 pub use self::images::image_divergence;
 use self::layout::{MirrorPlace, NEXT};
 pub use self::layout::{WORK_SUFFIX, work_path};
+pub use self::verify::VerificationStep;
+use crate::OwnerMapping;
 
 #[messages]
 #[derive(Debug, thiserror::Error)]
@@ -123,6 +131,7 @@ pub struct UpdateRequest {
     pub version: MirrorVersion,
     pub keep: VersionRetention,
     pub as_stored: bool,
+    pub owners: OwnerMapping,
     pub threads: usize,
 }
 
@@ -130,12 +139,25 @@ pub struct UpdateRequest {
 pub struct MirrorUpdate {
     /// `None` if the folder was right already.
     pub written: Option<RestoreReport>,
+    /// The torn files, the warnings about owners, and whether the folder was closed, for all paths that were looked at.
+    pub findings: RestoreReport,
     /// The files that were in no checkpoint, by their new paths.
     pub put_aside: PathSample,
     /// Why older trees could not be checked or deleted. The next update tries again.
     pub untidy: Option<Text>,
     /// Only the paths that backups have changed were looked at.
     pub is_focused: bool,
+}
+
+impl MirrorUpdate {
+    /// Adds what an update just before this one has written and put aside.
+    pub fn add_earlier(&mut self, earlier: Self) {
+        if let Some(written) = &earlier.written {
+            self.written.get_or_insert_default().add(written);
+        }
+        self.put_aside.count += earlier.put_aside.count;
+        self.put_aside.first.splice(..0, earlier.put_aside.first);
+    }
 }
 
 /// The trees of one source on this node, locked.
@@ -185,7 +207,13 @@ impl MirrorTrees {
         self.intent_log.follows = true;
         self.intent_log.current = holds.map(|version| MirrorContent { version, is_built: false });
         self.intent_log.waits_in_turn = None;
+        self.records.set_verifications(&VerificationLog::default())?;
         Ok(self.save()?)
+    }
+
+    /// The last complete verification since the folder has become a mirror.
+    pub fn verified(&self) -> Result<Option<Verification>, StateDirError> {
+        Ok(self.records.verifications()?.last)
     }
 
     /// Notes that only a manual takeover is allowed in this turn.
@@ -294,11 +322,14 @@ impl MirrorTrees {
             return self.update_images(&stored, &place, request, progress);
         }
         let layers = self.layers(&stored);
+        let access = self.access(&stored, request)?;
         let is_own_log = match trail.after.take() {
             Some((intent_log, as_stored)) => intent_log == self.intent_log && as_stored == request.as_stored,
             None => false,
         };
-        let is_trail_valid = is_own_log && self.all(&place).is_ok_and(|all| trail.is_untouched(&all));
+        let has_same_owners = self.intent_log.owners_mark == Some(access.owners_mark);
+        let is_trail_valid =
+            is_own_log && has_same_owners && self.all(&place).is_ok_and(|all| trail.is_untouched(&all));
         if !is_trail_valid {
             trail.apart.clear();
         }
@@ -312,7 +343,7 @@ impl MirrorTrees {
         let mut updated = MirrorUpdate::default();
         if let Some(focus) = &focus {
             let stored = SourceCatalogs { focus: Some(focus), ..stored };
-            match self.advance((&stored, &place), request, trail, progress, &mut updated) {
+            match self.advance((&stored, &place), (request, &access), trail, progress, &mut updated) {
                 Ok(()) => updated.is_focused = true,
                 Err(e) if matches!(e, MirrorError::Unexpected) || e.is_no_space() => trail.apart.clear(),
                 Err(e) => return Err(e),
@@ -321,7 +352,11 @@ impl MirrorTrees {
         if !updated.is_focused {
             // This reads the catalogs several times, and the next version shares most of their layers.
             zone.catalogs(&opener).keep(stored.layers(request.version).unwrap_or_default())?;
-            self.advance((&stored, &place), request, trail, progress, &mut updated)?;
+            self.advance((&stored, &place), (request, &access), trail, progress, &mut updated)?;
+        }
+        if !has_same_owners {
+            self.intent_log.owners_mark = Some(access.owners_mark);
+            self.save()?;
         }
         for layer in layers.difference(&self.layers(&stored)) {
             zone.catalogs(&opener).release(*layer);
@@ -348,7 +383,7 @@ impl MirrorTrees {
     fn advance(
         &mut self,
         (stored, place): (&SourceCatalogs<'_>, &MirrorPlace),
-        request: &UpdateRequest,
+        (request, access): (&UpdateRequest, &MirrorAccess),
         trail: &mut UpdateTrail,
         progress: &RestoreProgress,
         updated: &mut MirrorUpdate,
@@ -357,9 +392,10 @@ impl MirrorTrees {
         let version = request.version;
         let held = self.intent_log.current.unwrap_or(MirrorContent { version, is_built: false });
         let aside = &mut updated.put_aside;
-        let built = self.build_next((stored, place), request, trail, progress, aside)?;
+        let built = self.build_next((stored, place), (request, access), trail, progress, aside)?;
+        updated.findings = built.findings;
         let inode = place.next()?.inode()?;
-        if let Some((written, step)) = built {
+        if let Some((written, step)) = built.written {
             trail.exchange(place.current()?.inode()?, inode, step);
             let old_name = place.free_name(&held.version.seq.to_string());
             let old = OlderVersion { name: old_name.clone(), content: held, stage: VersionStage::Unsorted };
@@ -395,16 +431,18 @@ impl MirrorTrees {
     fn build_next(
         &mut self,
         (stored, place): (&SourceCatalogs<'_>, &MirrorPlace),
-        request: &UpdateRequest,
+        (request, access): (&UpdateRequest, &MirrorAccess),
         trail: &mut UpdateTrail,
         progress: &RestoreProgress,
         aside: &mut PathSample,
-    ) -> Result<Option<(RestoreReport, ScanScope)>, MirrorError> {
+    ) -> Result<Built, MirrorError> {
         let held = self.intent_log.current.unwrap_or(MirrorContent { version: request.version, is_built: false });
         let build = |trees: &mut Self, aside: &mut PathSample| {
             trees.sort_spare(stored, place, aside)?;
             let kept = trees.older_with(stored, place, request.version.layer)?;
-            build::build(stored, place, held, kept.as_ref().map(|(_, tree)| tree), request, progress)
+            let has_same_owners = trees.intent_log.owners_mark == Some(access.owners_mark);
+            let donors = Donors { held, has_same_owners, kept: kept.as_ref().map(|(_, tree)| tree) };
+            build::build(stored, place, donors, (request, access), progress)
         };
         match build(self, aside) {
             Err(e) if e.is_no_space() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {

@@ -2,19 +2,22 @@
 //! uses its first half.
 //!
 //! Stored entries cannot be written as they are. Each passes the [`Safeguards`] in the order of their fields, and then
-//! the extractor writes it. The type has no default, so a new safeguard does not compile until each caller has decided
-//! on it.
+//! the extractor writes it. The type has one constructor, and no safeguard is optional there: a caller says where the
+//! files go, and cannot leave one out.
+
+use std::path::PathBuf;
 
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{
     PrivilegeFilter, RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, restore,
 };
+use zoneward_sectors::tree::ancestors::ParentFolder;
 use zoneward_sectors::tree::entry::{Entry, is_at_or_below};
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use crate::safeguards::owners::Owners;
-use crate::safeguards::private_parents::ClosedParents;
+use crate::safeguards::private_parents::{Audience, ClosedParents};
 use crate::safeguards::remote_files::AccessInheritance;
 use crate::safeguards::torn::TornFiles;
 
@@ -44,15 +47,27 @@ impl ForeignParts {
     }
 }
 
+/// Reads the folders that were above the top of a stream. `None` if they are unknown, so that they count as closed.
+pub(crate) type StoredParents<'a> = Box<dyn FnOnce() -> Option<Vec<ParentFolder>> + 'a>;
+
+/// Where a stream of entries goes, compared with where it was backed up.
+pub(crate) enum Placement<'a> {
+    /// Below the folders that protected it then.
+    BelowOwnParents,
+    /// The user or a workload needs the exact modes, wherever it goes.
+    AsStored,
+    /// Its top becomes `top`, somewhere below the folder `around`.
+    Elsewhere { top: PathBuf, around: PathBuf, stored_parents: StoredParents<'a> },
+}
+
 pub(crate) struct Safeguards<'a> {
-    pub foreign: ForeignParts,
+    foreign: ForeignParts,
     /// The parts that came from another computer, and get the owner and the permissions of the destination.
-    pub fetched: Vec<(Vec<u8>, AccessInheritance)>,
-    /// `None` keeps the stored numbers of users and groups.
-    pub owners: Option<Owners<'a>>,
+    fetched: Vec<(Vec<u8>, AccessInheritance)>,
+    owners: Owners<'a>,
     /// `None` if the stored modes apply as they are.
-    pub closed_parents: Option<ClosedParents>,
-    pub torn: TornFiles<'a>,
+    closed_parents: Option<ClosedParents>,
+    torn: TornFiles<'a>,
 }
 
 pub(crate) struct Destination<'a> {
@@ -64,7 +79,42 @@ pub(crate) struct Destination<'a> {
     pub has: &'a dyn Fn(&Entry) -> bool,
 }
 
-impl Safeguards<'_> {
+impl<'a> Safeguards<'a> {
+    pub fn new(
+        foreign: ForeignParts,
+        fetched: Vec<(Vec<u8>, AccessInheritance)>,
+        mut owners: Owners<'a>,
+        placement: Placement<'_>,
+        torn: TornFiles<'a>,
+    ) -> Result<Self, CatalogError> {
+        let mut closed_parents = None;
+        if let Placement::Elsewhere { top, around, stored_parents } = placement {
+            let mut outer = Audience::Nobody.unenforced_in(&around);
+            // The stored folders are read only if the destination is open.
+            if outer != Audience::Everybody
+                && let Some(mut parents) = stored_parents()
+            {
+                for folder in &mut parents {
+                    owners.pass_above(folder)?;
+                }
+                outer = Audience::behind(&parents).unenforced_in(&around);
+            }
+            closed_parents = Some(ClosedParents::new(top, outer));
+        }
+        Ok(Self { foreign, fetched, owners, closed_parents, torn })
+    }
+
+    /// Gives a stored folder above the stream its owner on this system.
+    pub fn pass_above(&mut self, folder: &mut ParentFolder) -> Result<(), CatalogError> {
+        self.owners.pass_above(folder)
+    }
+
+    /// One entry as it is to be written. `None` if it is skipped.
+    pub fn pass_one(&mut self, entry: Entry) -> Result<Option<Entry>, CatalogError> {
+        let passed = self.pass(std::iter::once(Ok(WantedEntry::from(entry)))).next();
+        Ok(passed.transpose()?.map(|wish| wish.entry))
+    }
+
     /// The entries as they are to be written.
     pub fn pass(&mut self, wishes: impl Iterator<Item = ChunkRequest>) -> impl Iterator<Item = ChunkRequest> {
         let Self { foreign, fetched, owners, closed_parents, torn } = self;
@@ -75,9 +125,7 @@ impl Safeguards<'_> {
             if let Some((_, access)) = fetched.iter_mut().find(|(top, _)| is_at_or_below(&wish.entry.path, top)) {
                 access.apply(&mut wish.entry);
             }
-            if let Some(owners) = owners {
-                owners.pass(&mut wish.entry)?;
-            }
+            owners.pass(&mut wish.entry)?;
             if let Some(closed_parents) = closed_parents {
                 closed_parents.pass(&mut wish);
             }
@@ -89,7 +137,7 @@ impl Safeguards<'_> {
     /// Adds what the safeguards have changed or found to a report.
     pub fn report(self, report: &mut RestoreReport) {
         report.limits.add(&self.foreign.filter.taken);
-        report.owners.extend(self.owners.into_iter().flat_map(Owners::warnings));
+        report.owners.extend(self.owners.warnings());
         report.restricted += self.closed_parents.map_or(0, |closed_parents| closed_parents.restricted);
         self.torn.report(report);
     }

@@ -34,6 +34,7 @@ use zoneward_zone::home::{StateDir, StateDirError, real};
 use zoneward_zone::util::clock::now_ms;
 
 pub use crate::rollback::intent_log::{RollbackLog, RollbackPhase, Swap, SwapStep};
+pub use changes::ComparisonDepth;
 pub use plan::{PlannedSwap, RollbackPreview, SkipCause, SkippedSource, outlook};
 pub use space::{SpaceAndEntries, SpaceShortage};
 

@@ -1,5 +1,6 @@
 //! The checks that keep a restore from destroying or exposing files.
 
+pub(crate) mod content_check;
 pub mod destination;
 pub(crate) mod origin;
 pub(crate) mod owners;

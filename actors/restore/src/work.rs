@@ -29,14 +29,14 @@ use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::{chain, dropped};
 use zoneward_zone::util::paths::absolute;
 
-use crate::pipeline::{Destination, ForeignParts, Safeguards};
+use crate::pipeline::{Destination, ForeignParts, Placement, Safeguards};
 use crate::planning::filter::RequestedPart;
 use crate::planning::plan::RestorePlan;
 use crate::ransomware_leftovers::move_leftovers_aside;
 use crate::safeguards::origin;
 use crate::safeguards::owners::{Owners, mapping_for};
 use crate::safeguards::parent_access::ParentAccess;
-use crate::safeguards::private_parents::{Audience, ClosedParents, stored_parents};
+use crate::safeguards::private_parents::stored_parents;
 use crate::safeguards::remote_files::{AccessInheritance, InheritedAccess};
 use crate::safeguards::stored_on_disk::WithNewest;
 use crate::safeguards::torn::TornFiles;
@@ -149,8 +149,7 @@ impl<'a> RestoreRun<'a> {
         Ok(wishes.map(move |wish| wish.map(spare_top)))
     }
 
-    /// The safeguards for a branch, without that of closed parent folders, which needs the destination.
-    pub fn safeguards<'w>(&'w self, branch: &'w Branch) -> Result<Safeguards<'w>, ZoneError> {
+    pub fn safeguards<'w>(&'w self, branch: &'w Branch, placement: Placement<'_>) -> Result<Safeguards<'w>, ZoneError> {
         let doubted: Vec<SourceId> = if self.request.options.as_stored {
             Vec::new()
         } else {
@@ -177,42 +176,31 @@ impl<'a> RestoreRun<'a> {
             sources,
             &branch.top,
         );
-        Ok(Safeguards { foreign, fetched, owners: Some(owners), closed_parents: None, torn })
+        Ok(Safeguards::new(foreign, fetched, owners, placement, torn)?)
     }
 
-    /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of
-    /// the destination. A restore in place has the stored parents, unless it makes missing ones with `plain` modes.
-    fn closed_parents(
-        &self,
-        branch: &Branch,
-        plain: bool,
-        owners: &mut Owners<'_>,
-    ) -> Result<Option<ClosedParents>, ZoneError> {
+    /// A workload needs its exact modes, and fetched files get those of the destination. A restore in place has the
+    /// stored parents, unless it makes missing ones with `plain` modes.
+    fn placement<'w>(&'w self, branch: &'w Branch, plain: bool) -> Placement<'w> {
         let state = self.zone.state();
         let is_workload = |held: &HeldSource| state.source_ever(held.source).is_some_and(|it| it.workload().is_some());
+        if self.request.options.as_stored || branch.sources().any(is_workload) {
+            return Placement::AsStored;
+        }
         let top = real(self.dir).join(OsStr::from_bytes(&branch.top));
         let mut around = top.parent().unwrap_or(&top);
-        let has_stored_parents = self.request.to.is_none() && (!plain || around.is_dir());
-        if has_stored_parents || self.request.options.as_stored || branch.sources().any(is_workload) {
-            return Ok(None);
-        }
         if self.request.to.is_none() {
+            if !plain || around.is_dir() {
+                return Placement::BelowOwnParents;
+            }
             around = around.ancestors().find(|folder| folder.is_dir()).unwrap_or(around);
         }
-        let mut outer = Audience::Nobody.unenforced_in(around);
-        // The stored folders are read only if the destination is open. They count as closed if they cannot be read, and
-        // for an import, which has none.
+        let around = around.to_owned();
+        // An import has no stored folders.
         let is_import = |held: &HeldSource| state.source_ever(held.source).is_some_and(|it| it.taken_ms.is_some());
-        if outer != Audience::Everybody
-            && !branch.sources().any(is_import)
-            && let Ok(mut parents) = stored_parents(self.zone.catalogs(self.opener), branch)
-        {
-            for folder in &mut parents {
-                owners.pass_above(folder)?;
-            }
-            outer = Audience::behind(&parents).unenforced_in(around);
-        }
-        Ok(Some(ClosedParents::new(top, outer)))
+        let has_import = branch.sources().any(is_import);
+        let read = move || if has_import { None } else { stored_parents(self.zone.catalogs(self.opener), branch).ok() };
+        Placement::Elsewhere { top, around, stored_parents: Box::new(read) }
     }
 
     /// Restores one branch, and returns the opened destination. If nothing of the branch is wanted, nothing is made.
@@ -253,12 +241,9 @@ impl<'a> RestoreRun<'a> {
             Ok(known) => (known, None),
             Err(e) => (Vec::new(), Some(e)),
         };
-        let mut safeguards = self.safeguards(branch)?;
-        if let Some(owners) = &mut safeguards.owners {
-            for (_, folder) in &mut known {
-                owners.pass_above(folder)?;
-            }
-            safeguards.closed_parents = self.closed_parents(branch, known.is_empty(), owners)?;
+        let mut safeguards = self.safeguards(branch, self.placement(branch, known.is_empty()))?;
+        for (_, folder) in &mut known {
+            safeguards.pass_above(folder)?;
         }
         let place = if has_fetched { self.with_way_to_fetched(place, branch) } else { place.with_known_parents(known) };
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);

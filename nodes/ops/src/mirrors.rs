@@ -13,6 +13,7 @@ mod rejoin;
 mod service;
 mod setup;
 mod update;
+mod verification;
 mod view;
 
 use std::ffi::OsStr;
@@ -26,10 +27,11 @@ use zoneward_model::commands::Command;
 use zoneward_model::limits::WHY_LEN_MAX;
 use zoneward_model::records::{Source, State};
 use zoneward_model::sources::mirrors::{MirrorChange, MirrorFolder};
-use zoneward_restore::mirror::MirrorError;
+use zoneward_restore::mirror::{MirrorError, MirrorTrees};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::RestoreProgress;
 use zoneward_zone::home::StateDirError;
+use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords};
 use zoneward_zone::util::log::chain;
 
 pub use self::moves::{MovedSource, Takeover, switch, takeover};
@@ -38,6 +40,7 @@ pub use self::rejoin::{divergence, rejoin};
 pub use self::service::MirrorKeeper;
 pub use self::setup::{AddMirror, SettingsChange, add, inherit, refuse_target, remove, set};
 pub use self::update::update;
+pub use self::verification::last_verified;
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_reachable, status_lines};
 use crate::OpContext;
 use crate::errors::{Failure, table};
@@ -60,6 +63,12 @@ impl MirrorObserver<'_> {
             true => Err(Failure::new(table::INTERRUPTED, "interrupted").help("zoneward mirror ls shows each folder")),
             false => Ok(()),
         }
+    }
+
+    /// Waits for the trees of a source. The daemon interrupts a verification for that.
+    fn lock_trees(&self, home: &Path, source: SourceId) -> Result<MirrorTrees, Failure> {
+        let _waiting = self.lock(|| MirrorRecords::of(home, source).try_lock(MirrorLock::Waiting))?;
+        self.lock(|| MirrorTrees::try_lock(home, source))
     }
 
     /// Waits for a lock. The daemon or another command holds it only while it works.

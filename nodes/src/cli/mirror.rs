@@ -33,6 +33,9 @@ pub enum MirrorCommand {
     Update {
         /// Sources, or the paths of their mirrors [default: all mirrors of this node]
         sources: Vec<OsString>,
+        /// Also read all files, compare them with the checkpoint, and repair the damaged ones
+        #[arg(long)]
+        verify: bool,
     },
     /// Switch live sources on this node over to their mirrors, without losing writes
     Switch {
@@ -103,4 +106,10 @@ pub struct MirrorSettingsArgs {
     /// live node can then become root here
     #[arg(long)]
     pub as_stored: bool,
+    /// Match all users and groups by name, including those of services and containers [default: only personal accounts]
+    #[arg(long)]
+    pub owners_by_name: bool,
+    /// Keep the stored numeric ids of all users and groups
+    #[arg(long, conflicts_with = "owners_by_name")]
+    pub numeric_owners: bool,
 }

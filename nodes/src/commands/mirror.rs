@@ -10,14 +10,14 @@ use std::sync::atomic::Ordering;
 use serde_json::{Value, json};
 use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
-use zoneward_model::sources::mirrors::{MirrorVersion, MoveReason};
+use zoneward_model::sources::mirrors::{MirrorVersion, MoveReason, VERIFY_LEVEL};
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::health::status::NodeStatus;
 use zoneward_ops::mirrors::{
     self, AddMirror, FolderState, MirrorObserver, MirrorView, MoveView, MovedSource, SettingsChange, Takeover,
 };
 use zoneward_ops::text::escape::{on_one_line, one_line};
-use zoneward_ops::text::units::{bytes, count, local_time, plural, show_path, shown};
+use zoneward_ops::text::units::{bytes, count, local_time, plural, show_path, shown, utc_time};
 use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_restore::mirror::{Divergence, MirrorUpdate, PathSample, work_path};
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -41,7 +41,7 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
     let zone = &mut if matches!(command, MirrorCommand::Ls) { open_for(g, ZoneUse::Report)? } else { open(g)? };
     match command {
         MirrorCommand::Ls => return list(g, out, zone),
-        MirrorCommand::Update { sources } => return update(g, out, zone, &sources),
+        MirrorCommand::Update { sources, verify } => return update(g, out, zone, &sources, verify),
         MirrorCommand::Add { source, to, adopt, settings } => {
             let request = AddMirror { source: find(zone, &source)?, to, adopt, settings: change(settings) };
             let path = watched(g, zone, |cx, watch| mirrors::add(cx, &request, watch))?;
@@ -108,9 +108,18 @@ fn has_images(zone: &Zone, id: SourceId) -> bool {
 }
 
 pub(super) fn change(
-    MirrorSettingsArgs { keep, start, stop, auto, check, as_stored }: MirrorSettingsArgs,
+    MirrorSettingsArgs { keep, start, stop, auto, check, as_stored, owners_by_name, numeric_owners }: MirrorSettingsArgs,
 ) -> SettingsChange {
-    SettingsChange { keep, start, stop, check, auto_s: auto, as_stored: as_stored.then_some(true) }
+    SettingsChange {
+        keep,
+        start,
+        stop,
+        check,
+        auto_s: auto,
+        as_stored: as_stored.then_some(true),
+        owners_by_name: owners_by_name.then_some(true),
+        numeric_owners: numeric_owners.then_some(true),
+    }
 }
 
 /// A source by this node's folder of it, by its own name, or by its folder on another node.
@@ -160,7 +169,7 @@ pub(super) fn watched<T>(
     done
 }
 
-fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString]) -> Result<i32, Failure> {
+fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString], verify: bool) -> Result<i32, Failure> {
     let own = zone.state().sources.values().filter(|s| s.mirror_on(zone.node()).is_some()).map(|s| s.id);
     let sources = if named.is_empty() { own.collect() } else { find_all(zone, named)? };
     if sources.is_empty() {
@@ -171,7 +180,7 @@ fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString]) -> Resu
     let mut all = Vec::new();
     let mut failures = Vec::new();
     for id in sources {
-        match watched(g, zone, |cx, watch| mirrors::update(cx, id, watch)) {
+        match watched(g, zone, |cx, watch| mirrors::update(cx, id, verify, watch)) {
             Ok(Some(updated)) => all.push(report_updated(out, zone, id, &updated)),
             Ok(None) => out.say("this is the live folder, so it is not updated"),
             Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
@@ -232,8 +241,11 @@ fn report_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, appl
             (true, true) => t!("{path} is live on {device}, as of its last recovery point, {time}"),
             (false, true) => t!("{path} would be live on {device}, as of its last recovery point, {time}"),
         });
-        let as_of = zoneward_ops::text::units::utc_time(as_of_ms);
-        let mut row = json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment});
+        out.say(mirrors::last_verified(one.verified));
+        let mut row = json!({"path": path, "seq": seq, "as_of": utc_time(as_of_ms), "moment": is_moment});
+        if let Some(last) = one.verified {
+            row["verified"] = json!(utc_time(last.began_ms));
+        }
         if let Some(suspect) = &one.suspect {
             let good = suspect.good.map(|good| good.seq);
             let cause = suspect.alarm.as_ref().map(|alarm| alarm.evidence.cause);
@@ -312,6 +324,7 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
              --to DIR",
         );
     }
+    let knows_verifications = state.feature_level() >= VERIFY_LEVEL;
     for folder in &all {
         let time = folder.as_of_ms.map_or_else(|| "-".to_owned(), local_time);
         let seq = folder.seq.map_or_else(|| "-".to_owned(), |seq| seq.to_string());
@@ -329,6 +342,16 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
         }
         if let Some(why) = &folder.obstacle {
             note(t!("the virtual machine could not start on {node}: {why}", node = folder.device));
+        }
+        if let Some(why) = &folder.owner_warning {
+            note(why.clone());
+        }
+        if folder.torn_files > 0 {
+            note(t!("files that changed during their backup, and may be corrupt: {}", count(folder.torn_files)));
+        }
+        let has_files = matches!(folder.state, FolderState::Current | FolderState::Updating | FolderState::Behind);
+        if has_files && knows_verifications {
+            note(mirrors::last_verified(folder.verification));
         }
         if let Some(seconds) = &folder.auto_seconds {
             note(t!("--auto {seconds}"));

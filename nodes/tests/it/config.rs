@@ -67,7 +67,8 @@ fn all_stored(b: &Bench) -> (String, Vec<(PathBuf, Vec<u8>)>) {
 /// The keys that no export of one device without servers has. Another test names each.
 const UNSEEN: &str = "zone.rsa-bits zone.kit target.credentials-file target.in-return target.data \
     dfs.credentials-file store-disk.path store-disk.node store-disk.size store-disk.reserve source.credentials-file \
-    mirror.to mirror.adopt mirror.auto mirror.check person.password-file notify.no-test notify.ca-file";
+    mirror.to mirror.adopt mirror.auto mirror.check person.password-file notify.no-test notify.ca-file \
+    mirror.owners-by-name";
 
 #[test]
 fn a_zone_is_written_as_it_was_described_and_the_file_has_every_key() {

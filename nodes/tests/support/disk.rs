@@ -1,7 +1,7 @@
 //! File systems that a test mounts in its own folder.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -45,6 +45,34 @@ impl Disk {
         let device = |path: &Path| path.metadata().unwrap().dev();
         until("the share is mounted", || (device(at) != device(folder)).then_some(()));
         Some(share)
+    }
+
+    /// Changes a block of a file of noise on a disk from [`Self::image`], as a failing disk does. The file keeps its
+    /// size and times, and the page cache keeps its intact content.
+    pub fn damage(&self, file: &Path, block_at: u64) {
+        fs::File::open(file).unwrap().sync_all().unwrap();
+        let content = fs::read(file).unwrap();
+        let start = &content[block_at as usize..][..64];
+        let image = fs::File::options().read(true).write(true).open(self.0.with_extension("image")).unwrap();
+        let mut part = vec![0; 1 << 20];
+        let mut is_found = false;
+        for at in (0..image.metadata().unwrap().len()).step_by(part.len()) {
+            image.read_exact_at(&mut part, at).unwrap();
+            for offset in (0..part.len()).step_by(1024).filter(|offset| part[*offset..].starts_with(start)) {
+                image.write_all_at(b"damaged!", at + offset as u64).unwrap();
+                is_found = true;
+            }
+        }
+        assert!(is_found, "{} is not on this disk", file.display());
+    }
+
+    /// Reads a file from the disk, and not from the page cache.
+    pub fn read(&self, file: &Path) -> Vec<u8> {
+        assert!(file.canonicalize().unwrap().starts_with(self.0.canonicalize().unwrap()));
+        let opened = fs::File::open(file).unwrap();
+        opened.sync_all().unwrap();
+        rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        fs::read(file).unwrap()
     }
 
     pub fn path(&self) -> &Path {

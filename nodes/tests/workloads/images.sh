@@ -282,6 +282,8 @@ files_of_any_name_come_out_of_an_image() {
     ln -s /etc files/config
     ln -s "$(printf 'long%.0s' {1..60})" files/etc/long
     ln -s loop files/loop
+    install -D -m 644 /dev/null files/ann/docs/diary
+    chmod 700 files/ann
     ext_disk
     zoneward -q source add disk://web --from disk
     zoneward -q backup
@@ -295,6 +297,12 @@ files_of_any_name_come_out_of_an_image() {
     zoneward restore latest:$top/2 --to out
     diff -r --no-dereference -x lost+found files out
     same "$(stat -c %a out/etc/su) $(stat -c %Y out/etc/old)" "755 $(stat -c %Y files/etc/old)"
+    # A closed folder in the image protects the files below it here too.
+    mkdir open
+    chmod 755 . open
+    for path in ann/docs/diary etc/su; do zoneward -q restore latest:$top/2/$path --to open; done
+    zoneward -q restore latest:$top/2/ann/docs --to open/docs
+    same "$(stat -c %a open/{diary,su,docs,docs/diary} | xargs)" '600 755 700 644'
     echo mine >out/etc/hosts
     zoneward restore latest:$top/2/etc/hosts --to out/etc --overwrite never
     says 0 'was saved as' restore latest:$top/2 --to out

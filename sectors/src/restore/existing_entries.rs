@@ -8,8 +8,8 @@ use rustix::fs::{SeekFrom, seek};
 
 use super::{NewestEntry, WantedEntry};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, Overwrite};
-use crate::fsx;
 use crate::tree::entry::{Entry, EntryKind, Extent, Meta};
+use crate::{fsx, page_cache};
 
 /// Bytes that are compared at once.
 const PIECE: usize = 256 << 10;
@@ -128,7 +128,7 @@ impl EntryComparer<'_> {
         match now.kind {
             EntryKind::File if rule == Overwrite::IfChanged => same_time,
             EntryKind::File if self.by_time && untouched && extractor.may_read(at) => true,
-            EntryKind::File => is_right(extractor, at, entry, self.key),
+            EntryKind::File => is_right_on_disk(extractor, at, entry, self.key),
             EntryKind::Symlink => links_to(extractor, at, &entry.link),
             _ => now.rdev == entry.meta.rdev,
         }
@@ -197,8 +197,16 @@ pub(super) fn is_right(extractor: &mut Extractor<'_>, at: &[u8], entry: &Entry, 
     meta.kind == EntryKind::File && meta.size == entry.meta.size && has_content(&file, entry, key)
 }
 
+/// Like [`is_right`], for a file that is to stay. The page cache may hide that the disk has damaged it.
+fn is_right_on_disk(extractor: &mut Extractor<'_>, at: &[u8], entry: &Entry, key: &[u8; 32]) -> bool {
+    if let Ok(Some((_, file))) = extractor.existing(at) {
+        page_cache::evict_from(&file, 0);
+    }
+    is_right(extractor, at, entry, key)
+}
+
 /// Whether a file of the entry's size has the entry's content. `key` is the fingerprint key.
-pub fn has_content(file: &std::fs::File, entry: &Entry, key: &[u8; 32]) -> bool {
+fn has_content(file: &std::fs::File, entry: &Entry, key: &[u8; 32]) -> bool {
     let mut at = 0;
     let mut buf = Vec::new();
     for extent in &entry.extents {

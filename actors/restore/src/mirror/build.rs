@@ -9,32 +9,48 @@ use std::collections::HashSet;
 
 use rustix::fs::FileType;
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{PrivilegeFilter, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
+use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
 use zoneward_sectors::scan::walk::{ScanScope, ScannedEntry};
+use zoneward_sectors::tree::accounts::has_access_list;
 use zoneward_sectors::tree::attrs::read_xattrs;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;
 
-use super::compare::{CatalogCursor, SourceCatalogs, is_same};
+use super::access::MirrorAccess;
+use super::compare::{CatalogCursor, SourceCatalogs, Trust, is_same};
 use super::layout::MirrorPlace;
 use super::tree::{DiskTree, TreeItem, TreeWalk};
 use super::{MirrorError, UpdateRequest};
-use crate::pipeline::{Destination, ForeignParts, Safeguards};
+use crate::pipeline::{Destination, Safeguards};
 use crate::safeguards::stored_on_disk::{has_stamp, is_untouched};
-use crate::safeguards::torn::TornFiles;
 
-/// Makes the next tree complete and durable. Returns the report, and the paths at which that tree does not share the
-/// folder's files. `None` if the folder is right as it is; the next tree may then be incomplete. `kept` is an older
-/// tree of the wanted version, whose files need no target.
+/// The trees that a new one can take files from.
+pub(super) struct Donors<'a> {
+    /// The folder's content.
+    pub held: MirrorContent,
+    /// Whether its owners were matched by the same accounts as now.
+    pub has_same_owners: bool,
+    /// An older tree of the wanted version, whose files need no target.
+    pub kept: Option<&'a DiskTree>,
+}
+
+pub(super) struct Built {
+    /// The report, and the paths at which the next tree does not share the folder's files. `None` if the folder is
+    /// right as it is; the next tree may then be incomplete.
+    pub written: Option<(RestoreReport, ScanScope)>,
+    /// What the safeguards have found, also among the files that were there already.
+    pub findings: RestoreReport,
+}
+
+/// Makes the next tree complete and durable.
 pub(super) fn build(
     stored: &SourceCatalogs<'_>,
     place: &MirrorPlace,
-    held: MirrorContent,
-    kept: Option<&DiskTree>,
-    request: &UpdateRequest,
+    Donors { held, has_same_owners, kept }: Donors<'_>,
+    (request, access): (&UpdateRequest, &MirrorAccess),
     progress: &RestoreProgress,
-) -> Result<Option<(RestoreReport, ScanScope)>, MirrorError> {
+) -> Result<Built, MirrorError> {
     let gone = || MirrorError::Unfit(t!("checkpoint {} no longer exists", request.version.seq));
     let wanted = || -> Result<_, MirrorError> {
         Ok(stored.entries(request.version)?.ok_or_else(gone)?.map(|entry| entry.map(WantedEntry::from)))
@@ -53,21 +69,28 @@ pub(super) fn build(
             Some(tree) => Some((tree, tree.walk(stored.focus)?)),
             None => None,
         },
-        as_stored: request.as_stored,
+        safeguards: access.safeguards(stored)?,
+        has_same_owners,
         taken: HashSet::new(),
         differs: false,
         apart: ScanScope::default(),
     };
-    for wish in safeguards(request).pass(wanted()?) {
+    let mut safeguards = access.safeguards(stored)?;
+    for wish in safeguards.pass(wanted()?) {
         stored.not_stopped()?;
         linking.entry(&wish?.entry)?;
     }
     linking.seek(None)?;
+    let mut findings = RestoreReport::default();
+    safeguards.report(&mut findings);
     if !linking.differs {
-        return Ok(None);
+        return Ok(Built { written: None, findings });
     }
 
-    let entries = wanted()?;
+    // The findings have the torn files and the warnings about owners, so the report does not repeat them.
+    let as_steady = |wish: WantedEntry| WantedEntry::from(Entry { unsteady: false, ..wish.entry });
+    let entries = wanted()?.map(|wish| wish.map(as_steady));
+    let safeguards = access.safeguards(stored)?;
     let is_linked = |entry: &Entry| {
         !matches!(entry.meta.kind, EntryKind::Dir | EntryKind::HardLink) && next.status(&entry.path).is_some()
     };
@@ -75,24 +98,14 @@ pub(super) fn build(
     let fingerprint_key = *stored.zone.keys().fingerprint_key();
     let settings = RestoreSettings { threads: request.threads, verify: false, fresh: true, fingerprint_key };
     let to = Destination { root: &root, top: b"", settings, has: &is_linked };
-    let read = || safeguards(request).restore(entries, to, stored.opener, progress).map_err(ZoneError::from);
+    let read = || safeguards.restore(entries, to, stored.opener, progress).map_err(ZoneError::from);
     let mut report = stored.zone.stoppable_read(&progress.stop, read)?;
+    report.owners.clear();
     report.bad_copies = stored.opener.take_reported();
     if report.failed_count > 0 {
         Err(MirrorError::Incomplete(report.into()))
     } else {
-        Ok(Some((report, linking.apart)))
-    }
-}
-
-/// A mirror is compared with its catalog at each update, so it gets the stored owners and modes, and no further files.
-fn safeguards(request: &UpdateRequest) -> Safeguards<'static> {
-    Safeguards {
-        foreign: ForeignParts::all_if(!request.as_stored, b""),
-        fetched: Vec::new(),
-        owners: None,
-        closed_parents: None,
-        torn: TornFiles::only_named(b""),
+        Ok(Built { written: Some((report, linking.apart)), findings })
     }
 }
 
@@ -106,7 +119,9 @@ struct LinkPass<'a> {
     next: &'a DiskTree,
     in_next: TreeWalk,
     kept: Option<(&'a DiskTree, TreeWalk)>,
-    as_stored: bool,
+    /// For the entries of `before`.
+    safeguards: Safeguards<'a>,
+    has_same_owners: bool,
     /// The hard-linked files whose content was found to match. Each can stand for one entry only.
     taken: HashSet<(u64, u64)>,
     /// The current tree is not the wanted one.
@@ -140,14 +155,15 @@ fn seek(
     Ok(None)
 }
 
-/// Whether size, mtime, mode and owner are as wanted. Only root can set owners, and a symlink has no mode.
+/// Whether size, mtime, mode and owner are as wanted. A symlink has no mode.
 fn has_attributes(now: &Meta, wanted: &Meta) -> bool {
     let has_mode = now.mode == wanted.mode || now.kind == EntryKind::Symlink;
-    if !has_stamp(now, wanted) || !has_mode {
-        return false;
-    }
-    let has_owner = now.uid == wanted.uid && now.gid == wanted.gid;
-    has_owner || !rustix::process::geteuid().is_root()
+    has_stamp(now, wanted) && has_mode && has_owner((now.uid, now.gid), wanted)
+}
+
+/// Only root can set owners.
+fn has_owner(now: (u32, u32), wanted: &Meta) -> bool {
+    now == (wanted.uid, wanted.gid) || !rustix::process::geteuid().is_root()
 }
 
 /// Whether a file has the entry's extended attributes. The very file that was backed up is not read.
@@ -190,13 +206,18 @@ impl LinkPass<'_> {
         let kind = entry.meta.kind;
         let mut kind_before = None;
         let mut is_unchanged = false;
-        if let Some(mut before) = self.before.find(Some(path), drop)? {
-            let was_restored = self.as_stored || PrivilegeFilter::default().pass(b"", &mut before);
-            is_unchanged = was_restored && is_same(&before, entry);
+        if let Some(before) = self.before.find(Some(path), drop)? {
             kind_before = Some(before.meta.kind);
+            // The ids in an ACL do not show in a file's status.
+            let may_have_other_ids = !self.has_same_owners && has_access_list(&before);
+            let restored = self.safeguards.pass_one(before)?;
+            is_unchanged = !may_have_other_ids && restored.is_some_and(|restored| is_same(&restored, entry));
         }
         if path.is_empty() {
-            self.differs |= !is_unchanged;
+            // The parent folders, on either node, may have been opened or closed since.
+            let top = self.current.top()?;
+            let has_access = top.mode & 0o777 == entry.meta.mode & 0o777 && has_owner((top.uid, top.gid), &entry.meta);
+            self.differs |= !is_unchanged || !has_access;
             if kind != EntryKind::Dir {
                 return Err(MirrorError::Unfit(t!("the source is a single file, and only folders can be mirrored")));
             }
@@ -206,9 +227,11 @@ impl LinkPass<'_> {
         let [in_current, in_next] = self.seek(Some(path))?;
         let stays_folder =
             kind == EntryKind::Dir && in_current.as_ref().is_some_and(|seen| seen.meta.kind == EntryKind::Dir);
+        // A folder that was live is not read here, because a takeover may be waiting. Its first verification is due.
+        let trust = if is_unchanged { Trust::Stamp } else { Trust::Unwritten };
         let mut reusable: Option<Box<ScannedEntry>> = None;
         if let Some(seen) = in_current
-            && self.is_right(self.current, &seen, entry, is_unchanged)
+            && self.is_right(self.current, &seen, entry, trust)
             && (is_unchanged || self.claim(&seen, kind, kind_before))
         {
             reusable = Some(seen);
@@ -271,7 +294,7 @@ impl LinkPass<'_> {
             (EntryKind::HardLink, _) => there.meta.kind != EntryKind::Dir,
             (_, Some(current)) if current.file_key() == there.file_key() => true,
             // An interrupted update may have fetched it.
-            _ => there.meta.nlink == 1 && self.is_right(self.next, there, entry, false),
+            _ => there.meta.nlink == 1 && self.is_right(self.next, there, entry, Trust::Nothing),
         }
     }
 
@@ -285,15 +308,16 @@ impl LinkPass<'_> {
             walk.next();
         }
         if let Some(seen) = seek(walk, Some(&entry.path), |_| Ok(()))?
-            && self.is_right(tree, &seen, entry, false)
+            && self.is_right(tree, &seen, entry, Trust::Nothing)
         {
             self.next.link(tree, &seen)?;
         }
         Ok(())
     }
 
-    /// Whether a name on the disk equals the entry in all respects. `is_built`: an update made it from an equal entry.
-    fn is_right(&self, tree: &DiskTree, seen: &ScannedEntry, entry: &Entry, is_built: bool) -> bool {
+    /// Whether a name on the disk equals the entry in all respects. Its stamp may be trusted only if an update
+    /// made it from an equal entry.
+    fn is_right(&self, tree: &DiskTree, seen: &ScannedEntry, entry: &Entry, trust: Trust) -> bool {
         let mut now = seen.meta;
         if entry.meta.kind == EntryKind::Dir {
             // A file that came and went has changed the folder's time.
@@ -302,12 +326,12 @@ impl LinkPass<'_> {
         if !has_attributes(&now, &entry.meta) {
             return false;
         }
-        if !is_built {
+        if trust != Trust::Stamp {
             let is_file = entry.meta.kind == EntryKind::File && seen.meta.kind == EntryKind::File;
             if !is_file || !has_xattrs(tree, seen, entry) {
                 return false;
             }
         }
-        self.stored.holds(tree, seen, entry, is_built)
+        self.stored.holds(tree, seen, entry, trust)
     }
 }

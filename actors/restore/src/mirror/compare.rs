@@ -24,7 +24,8 @@ use super::MirrorError;
 use super::changed_paths::UpdateFocus;
 use super::layout::DisplacedFolder;
 use super::tree::{DiskTree, TreeItem};
-use crate::safeguards::stored_on_disk::{has_stamp, has_stored_content};
+use crate::safeguards::content_check::has_content;
+use crate::safeguards::stored_on_disk::{has_stamp, is_unwritten};
 
 /// The most names that a list keeps. All are counted.
 const NAMES_MAX: usize = 1000;
@@ -53,6 +54,16 @@ pub struct Divergence {
     pub here: PathSample,
     pub there: PathSample,
     pub both: PathSample,
+}
+
+/// What spares a file from being read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// Its size and time are those of the entry.
+    Stamp,
+    /// It is the very file that was backed up, and no program has written to it.
+    Unwritten,
+    Nothing,
 }
 
 /// The catalogs of one source's checkpoints.
@@ -125,18 +136,19 @@ impl SourceCatalogs<'_> {
         Ok(true)
     }
 
-    /// Whether something on the disk has an entry's content. With `by_time`, a file of its size and time is not read.
-    pub fn holds(&self, tree: &DiskTree, seen: &ScannedEntry, entry: &Entry, by_time: bool) -> bool {
+    /// Whether something on the disk has an entry's content.
+    pub fn holds(&self, tree: &DiskTree, seen: &ScannedEntry, entry: &Entry, trust: Trust) -> bool {
         let now = &seen.meta;
         let then = &entry.meta;
         match then.kind {
             EntryKind::HardLink => now.kind != EntryKind::Dir && has_stamp(now, then),
             kind if kind != now.kind => false,
             EntryKind::File if now.size != then.size => false,
-            EntryKind::File if by_time && has_stamp(now, then) => true,
+            EntryKind::File if trust == Trust::Stamp && has_stamp(now, then) => true,
             EntryKind::File => {
                 let Some(file) = tree.open(seen) else { return false };
-                has_stored_content(|| Some(file), now, entry, self.zone.keys().fingerprint_key())
+                let is_trusted = trust != Trust::Nothing && is_unwritten(&file, now, entry);
+                is_trusted || has_content(&file, &entry.extents, self.zone.keys().fingerprint_key())
             }
             EntryKind::Symlink => tree.link_at(&seen.path).is_some_and(|link| link == entry.link),
             _ => now.rdev == then.rdev,
@@ -241,9 +253,13 @@ pub(super) fn sort_out(
         if (is_file && current.shares(&seen)) || planned_action.exempts(&seen) {
             continue;
         }
-        let has_other_names = is_file && seen.meta.nlink > 1;
         let is_stored = match &entry {
-            Some(entry) => stored.holds(tree, &seen, entry, planned_action.trusts_stamp(is_built, has_other_names)),
+            Some(entry) => {
+                // The names that it has in the backup may all be in this tree.
+                let has_other_names = is_file && seen.meta.nlink > entry.meta.nlink.max(1);
+                let trusts_stamp = planned_action.trusts_stamp(is_built, has_other_names);
+                stored.holds(tree, &seen, entry, if trusts_stamp { Trust::Stamp } else { Trust::Nothing })
+            }
             None => false,
         };
         let has_copy = is_stored || (is_file && aside_folder.has(&seen));
@@ -285,7 +301,7 @@ pub(super) fn divergence(
             }
         })?;
         let is_changed = match (item, entry) {
-            (TreeItem::Entry(seen), Some(entry)) => !stored.holds(tree, &seen, &entry, false),
+            (TreeItem::Entry(seen), Some(entry)) => !stored.holds(tree, &seen, &entry, Trust::Unwritten),
             (TreeItem::Entry(seen), None) => seen.meta.kind != EntryKind::Dir,
             (TreeItem::Closed, _) => true,
             (TreeItem::Socket, _) => false,

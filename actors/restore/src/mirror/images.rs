@@ -28,7 +28,7 @@ use zoneward_sources::standby::{LocalDisk, has_users, is_image};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::home::mirrors::{
-    FileStamp, FormerDisk, ImageLog, MirrorContent, MirrorLog, OlderVersion, VersionStage,
+    FileStamp, FormerDisk, ImageLog, MirrorContent, MirrorLog, OlderVersion, VerificationLog, VersionStage,
 };
 use zoneward_zone::util::log::{chain, dropped};
 
@@ -133,6 +133,7 @@ impl MirrorTrees {
             self.intent_log = MirrorLog { path: path.as_os_str().as_bytes().to_vec(), images, ..MirrorLog::default() };
         }
         self.intent_log.follows = true;
+        self.records.set_verifications(&VerificationLog::default())?;
         Ok(self.save()?)
     }
 
@@ -317,8 +318,8 @@ impl MirrorTrees {
         progress: &RestoreProgress,
     ) -> Result<(RestoreReport, Option<OlderVersion>), MirrorError> {
         let mut known = files_of(stored, held.version)?.unwrap_or_default();
-        known.retain(|name, _| held.is_built || is_image(name));
-        let stamps = &self.image_log().stamps;
+        let ImageLog { stamps, damaged, .. } = &*self.image_log();
+        known.retain(|name, _| (held.is_built || is_image(name)) && !damaged.contains(name));
         let change = |name: &String| ChangedFile {
             name: name.clone(),
             before: stamps.get(name).map(|stamp| stamp.len),
@@ -459,7 +460,8 @@ impl MirrorTrees {
             names.push(name.clone());
         }
         fsx::sync_names(&next.root()?.into()).and_then(|()| log.roll_back(&files)).map_err(failed())?;
-        self.intent_log.images = Some(ImageLog { stamps: stamps_of(&next, &names), ..ImageLog::default() });
+        let damaged = std::mem::take(&mut self.image_log().damaged);
+        self.intent_log.images = Some(ImageLog { stamps: stamps_of(&next, &names), damaged, ..ImageLog::default() });
         Ok(self.save()?)
     }
 

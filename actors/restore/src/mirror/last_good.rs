@@ -65,9 +65,10 @@ impl MirrorTrees {
         zone.catalogs(&opener).keep(stored.layers(version).unwrap_or_default())?;
         let trail = &mut UpdateTrail::default();
         let aside = &mut PathSample::default();
-        match self.build_next((&stored, &place), request, trail, progress, aside) {
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok(()),
+        let access = self.access(&stored, request)?;
+        match self.build_next((&stored, &place), (request, &access), trail, progress, aside) {
+            Ok(built) if built.written.is_none() => return Ok(()),
+            Ok(_) => {}
             Err(e) => {
                 // The mirror needs the space to go on. A spare tree may still have somebody's files.
                 if e.is_no_space() && self.intent_log.spare.is_none() {

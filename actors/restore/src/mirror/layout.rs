@@ -7,11 +7,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, RenameFlags, fstat, fsync, open, openat, renameat_with, syncfs, unlinkat};
+use rustix::fs::{AtFlags, Mode, RenameFlags, fstat, fsync, open, openat, renameat_with, unlinkat};
 use rustix::io::Errno;
 use zoneward_sectors::beneath::open_beneath;
 use zoneward_sectors::fsx::{FileCall, gate};
@@ -170,7 +170,7 @@ impl MirrorPlace {
     /// Makes the next tree an older version.
     pub fn keep_next(&self, name: &str) -> Result<(), MirrorError> {
         self.work.rename(NEXT.as_bytes(), &self.work, name.as_bytes())?;
-        sync(&self.work, fsync)
+        sync(&self.work)
     }
 
     /// Puts the next tree in the folder's place. [`Self::finish_exchange`] must follow.
@@ -207,7 +207,7 @@ impl MirrorPlace {
             self.work.rename(next, &self.work, &name)?;
         }
         for tree in [&self.work, &self.around] {
-            sync(tree, fsync)?;
+            sync(tree)?;
         }
         Ok(is_done)
     }
@@ -219,7 +219,7 @@ impl MirrorPlace {
             self.current()?;
             self.around.rename(&self.name, &self.work, NEXT.as_bytes())?;
         }
-        [&self.work, &self.around].into_iter().try_for_each(|tree| sync(tree, fsync))
+        [&self.work, &self.around].into_iter().try_for_each(sync)
     }
 
     /// Gives the next tree, if there is one, the folder's name. A folder of that name is put aside unless it is empty.
@@ -233,7 +233,7 @@ impl MirrorPlace {
             aside.add(self.work.path_of(name.as_bytes()).as_os_str().as_bytes());
         }
         self.work.rename(NEXT.as_bytes(), &self.around, &self.name)?;
-        [&self.work, &self.around].into_iter().try_for_each(|tree| sync(tree, fsync))
+        [&self.work, &self.around].into_iter().try_for_each(sync)
     }
 
     pub fn aside_folder<'a>(&'a self, names: &'a mut PathSample) -> DisplacedFolder<'a> {
@@ -242,9 +242,9 @@ impl MirrorPlace {
     }
 }
 
-fn sync(tree: &DiskTree, how: fn(OwnedFd) -> rustix::io::Result<()>) -> Result<(), MirrorError> {
+fn sync(tree: &DiskTree) -> Result<(), MirrorError> {
     let root = tree.root()?;
-    gate(FileCall::Sync).and_then(|()| how(root).map_err(io::Error::from)).map_err(failed("flush", &tree.path))
+    gate(FileCall::Sync).and_then(|()| fsync(root).map_err(io::Error::from)).map_err(failed("flush", &tree.path))
 }
 
 /// Puts files aside: moves them into a new folder, under the paths that they had. The folder is made at the first use.
@@ -278,7 +278,7 @@ impl DisplacedFolder<'_> {
     /// The moves must be durable before their tree is deleted.
     pub fn sync(&self) -> Result<(), MirrorError> {
         match &self.own {
-            Some(own) => sync(own, syncfs),
+            Some(own) => own.sync(),
             None => Ok(()),
         }
     }

@@ -13,12 +13,15 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use rustix::fs::{AtFlags, Mode, OFlags, chmod, fstat, linkat, mkdirat, readlinkat};
+use rustix::fs::{
+    AtFlags, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, chmod, fstat, linkat, mkdirat, readlinkat, syncfs,
+    utimensat,
+};
 use rustix::io::Errno;
 use zoneward_base::message::Text;
 use zoneward_sectors::beneath::{open_beneath, split};
 use zoneward_sectors::fsx::{FileCall, gate};
-use zoneward_sectors::kernel::{FileStatus, rename_free, status};
+use zoneward_sectors::kernel::{FileStatus, rename_free, status, status_of};
 use zoneward_sectors::scan::walk::{ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions};
 use zoneward_sectors::tree::entry::is_below;
 
@@ -54,6 +57,15 @@ impl DiskTree {
 
     pub fn inode(&self) -> Result<u64, MirrorError> {
         Ok(fstat(&self.root).map_err(failed("look at", &self.path))?.st_ino)
+    }
+
+    /// The status of the top folder.
+    pub fn top(&self) -> Result<FileStatus, MirrorError> {
+        status_of(&self.root).map_err(failed("look at", &self.path))
+    }
+
+    pub fn sync(&self) -> Result<(), MirrorError> {
+        gate(FileCall::Sync).and_then(|()| Ok(syncfs(&self.root)?)).map_err(failed("flush", &self.path))
     }
 
     pub fn path_of(&self, at: &[u8]) -> PathBuf {
@@ -99,10 +111,29 @@ impl DiskTree {
 
     /// Opens a file that was seen, unless another has taken its place.
     pub fn open(&self, seen: &ScannedEntry) -> Option<File> {
-        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
-        let file = open_beneath(self.root.as_fd(), &seen.path, flags, Mode::empty()).ok()?;
+        let file = self.open_file(&seen.path)?;
         let now = fstat(&file).ok()?;
-        if now.st_ino == seen.meta.ino { Some(file.into()) } else { None }
+        if now.st_ino == seen.meta.ino { Some(file) } else { None }
+    }
+
+    pub fn open_file(&self, at: &[u8]) -> Option<File> {
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+        open_beneath(self.root.as_fd(), at, flags, Mode::empty()).ok().map(File::from)
+    }
+
+    /// Sets the modification time of a name to now, if it is there.
+    pub fn touch(&self, at: &[u8]) -> Result<(), MirrorError> {
+        if self.status(at).is_none() {
+            return Ok(());
+        }
+        let touch = || {
+            gate(FileCall::SetMeta)?;
+            let (dir, name) = self.parent(at)?;
+            let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
+            let times = Timestamps { last_access: now, last_modification: now };
+            io::Result::Ok(utimensat(&*dir, name, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+        };
+        touch().map_err(failed("set the time of", &self.path_of(at)))
     }
 
     pub fn link_at(&self, at: &[u8]) -> Option<Vec<u8>> {

@@ -15,6 +15,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::log::chain;
 
+use crate::pipeline::Placement;
 use crate::planning::filter::RequestedPart;
 use crate::planning::plan::RestorePlan;
 use crate::safeguards::stored_on_disk::WithNewest;
@@ -79,7 +80,8 @@ pub fn predict_checkpoint(
         let place = ExtractRoot::look(dir).map_err(RestoreError::from)?.map(|place| run.over(place, branch));
         let entries = run.wishes(branch)?;
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, place.is_none());
-        let mut safeguards = run.safeguards(branch)?;
+        // No planned action depends on a mode.
+        let mut safeguards = run.safeguards(branch, Placement::AsStored)?;
         let entries = safeguards.pass(entries);
         let settings = settings(zone, request, false);
         let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, planned_action| {

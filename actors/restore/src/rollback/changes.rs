@@ -1,21 +1,22 @@
 //! Finds the paths at which a source differs from a checkpoint. A rollback restores and swaps only those, and so needs
 //! time and free space only for them.
 //!
-//! A file is unchanged if it has the stored attributes, and is either the very file that was backed up or has the
-//! stored content. Whatever cannot be compared counts as changed. The comparison only reads, and follows no link.
+//! A file is unchanged if it has the stored attributes, and the disk has the stored content. Its size, times and inode
+//! do not show that. Whatever cannot be compared counts as changed. The comparison only reads, and follows no link.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, open, openat};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::beneath::{open_beneath, split};
 use zoneward_sectors::kernel::{FileStatus, status, status_of};
+use zoneward_sectors::restore::RestoreProgress;
 use zoneward_sectors::scan::database;
 use zoneward_sectors::tree::attrs::{meta_from, read_xattrs};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, is_below};
@@ -25,7 +26,8 @@ use super::RollbackError;
 use super::intent_log::{PathBytes, Swap};
 use super::swap::{LIST, failed, names};
 use crate::pipeline::ChunkRequest;
-use crate::safeguards::stored_on_disk::{has_stamp, has_stored_content, is_untouched};
+use crate::safeguards::content_check::ContentCheck;
+use crate::safeguards::stored_on_disk::{has_stamp, is_untouched, is_unwritten};
 use crate::tree::{ancestors, below, join};
 
 /// With more changed paths the whole source is swapped, so that the intent log stays small.
@@ -35,6 +37,14 @@ const PATHS_MAX: usize = if cfg!(test) { 3 } else { 200_000 };
 pub(super) enum Direction {
     Rollback,
     Undo,
+}
+
+/// Which files a comparison reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ComparisonDepth {
+    AllContent,
+    /// Only those that a program may have written since the backup. That is enough to show a plan.
+    Preview,
 }
 
 /// The paths that a swap moves, relative to its directory. Each stands for all below it, and the empty path for the
@@ -125,36 +135,43 @@ impl Changes {
 /// restore would write them.
 pub(super) fn compare(
     swap: &Swap,
-    direction: Direction,
+    (direction, depth): (Direction, ComparisonDepth),
     stored: impl Iterator<Item = ChunkRequest>,
     fingerprint_key: &[u8; 32],
-    stop: &AtomicBool,
+    progress: &RestoreProgress,
 ) -> Result<Changes, RollbackError> {
     let dir = swap.dir.path();
     let fd = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
     let mut root = OpenFolder::list(Vec::new(), fd).map_err(failed("list", &dir))?;
     root.unmatched.retain(|name| swap.moves(name));
     let mut comparison = Comparison {
-        changes: Changes { is_current: true, ..swap.changes.clone() },
+        changes: Changes { is_current: depth == ComparisonDepth::AllContent, ..swap.changes.clone() },
         direction,
-        fingerprint_key,
+        depth,
         user: geteuid().as_raw(),
         device: status_of(&root.fd).map_err(failed("look at", &dir))?.dev,
         open: vec![root],
         implied: Vec::new(),
     };
-    for wanted in stored {
-        if stop.load(Ordering::Relaxed) {
-            return Err(ZoneError::Interrupted.into());
-        }
-        let mut entry = wanted.map_err(ZoneError::from)?.entry;
-        if let Some(name) = &swap.only {
-            entry.path = join(&name.0, &entry.path);
-            if entry.meta.kind == EntryKind::HardLink {
-                entry.link = join(&name.0, &entry.link);
+    let not_stopped = || if progress.stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(()) };
+    let (visited, differing) = ContentCheck::run(fingerprint_key, progress, |check| {
+        for wanted in stored {
+            not_stopped()?;
+            let mut entry = wanted.map_err(ZoneError::from)?.entry;
+            if let Some(name) = &swap.only {
+                entry.path = join(&name.0, &entry.path);
+                if entry.meta.kind == EntryKind::HardLink {
+                    entry.link = join(&name.0, &entry.link);
+                }
             }
+            comparison.visit(&entry, check);
         }
-        comparison.visit(&entry);
+        // A stop leaves the rest of a file unread.
+        not_stopped()
+    });
+    visited?;
+    for path in &differing {
+        comparison.changes.add(direction, path);
     }
     Ok(comparison.finish())
 }
@@ -178,10 +195,10 @@ impl OpenFolder {
     }
 }
 
-struct Comparison<'a> {
+struct Comparison {
     changes: Changes,
     direction: Direction,
-    fingerprint_key: &'a [u8; 32],
+    depth: ComparisonDepth,
     user: u32,
     device: u64,
     /// The folders above the last entry, the outermost first.
@@ -190,9 +207,9 @@ struct Comparison<'a> {
     implied: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Comparison<'_> {
+impl Comparison {
     /// Compares the next entry of the checkpoint. They must come in path order.
-    fn visit(&mut self, entry: &Entry) {
+    fn visit(&mut self, entry: &Entry, check: &ContentCheck<'_>) {
         if entry.path.is_empty() {
             return;
         }
@@ -216,7 +233,7 @@ impl Comparison<'_> {
                 entered = self.enter(&folder, entry, &found);
                 entered.is_some()
             }
-            Some(found) => self.is_unchanged(&folder, entry, &found),
+            Some(found) => self.may_stay(&folder, entry, &found, check),
             None => false,
         };
         if !is_kept {
@@ -244,7 +261,8 @@ impl Comparison<'_> {
         Some(folder)
     }
 
-    fn is_unchanged(&self, folder: &OpenFolder, entry: &Entry, found: &FileStatus) -> bool {
+    /// Whether all but a file's content is as stored. The content is left to `check`.
+    fn may_stay(&self, folder: &OpenFolder, entry: &Entry, found: &FileStatus, check: &ContentCheck<'_>) -> bool {
         let Some(now) = meta_from(found) else { return false };
         if entry.meta.kind == EntryKind::HardLink {
             let Some(root) = self.open.iter().chain([folder]).next() else { return false };
@@ -260,12 +278,19 @@ impl Comparison<'_> {
         if now.kind != EntryKind::File {
             return is_untouched(&now, entry);
         }
-        let open = || {
-            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
-            open_beneath(folder.fd.as_fd(), split(&entry.path).1, flags, Mode::empty()).ok().map(File::from)
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let Ok(file) = open_beneath(folder.fd.as_fd(), split(&entry.path).1, flags, Mode::empty()) else {
+            return false;
         };
-        let has_xattrs = |file: &File| read_xattrs(file).is_ok_and(|all| all == entry.xattrs);
-        has_stored_content(|| open().filter(has_xattrs), &now, entry, self.fingerprint_key)
+        let file = File::from(file);
+        if !is_untouched(&now, entry) && !read_xattrs(&file).is_ok_and(|all| all == entry.xattrs) {
+            return false;
+        }
+        if self.depth == ComparisonDepth::AllContent || !is_unwritten(&file, &now, entry) {
+            let to_replace = if self.takes_along(folder, found) { &folder.path } else { &entry.path };
+            check.add(to_replace, file, &entry.extents, 0);
+        }
+        true
     }
 
     /// Whether this user cannot rename an entry: it is immutable, or the folder of another user.
@@ -274,13 +299,17 @@ impl Comparison<'_> {
         found.is_locked() || (is_foreign && found.file_type() == FileType::Directory)
     }
 
+    /// Whether an entry can only be replaced together with its folder.
+    fn takes_along(&self, folder: &OpenFolder, found: &FileStatus) -> bool {
+        !folder.path.is_empty() && self.moves_only_with_parent(found)
+    }
+
     fn replace(&mut self, folder: &OpenFolder, name: &[u8]) {
         let path = join(&folder.path, name);
         if self.changes.replaces(&path) {
             return;
         }
-        let takes_folder =
-            !folder.path.is_empty() && folder.status(name).is_some_and(|found| self.moves_only_with_parent(&found));
+        let takes_folder = folder.status(name).is_some_and(|found| self.takes_along(folder, &found));
         self.changes.add(self.direction, if takes_folder { &folder.path } else { &path });
     }
 

@@ -10,7 +10,6 @@ use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{Access, access};
 use zoneward_backup::copies::keyless::closed;
@@ -18,7 +17,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State, Task};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::path_display::show_path;
-use zoneward_sectors::restore::PrivilegeFilter;
+use zoneward_sectors::restore::{PrivilegeFilter, RestoreProgress};
 use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOptions};
 use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_sources::excludes::own::is_of_rollback;
@@ -34,7 +33,7 @@ use zoneward_zone::mounts::probe::silent_in;
 use zoneward_zone::util::paths::FOLDER_PREFIX;
 
 use super::RollbackError;
-use super::changes::{Changes, Direction};
+use super::changes::{Changes, ComparisonDepth, Direction};
 use super::intent_log::{DirAttributes, PathBytes, Swap, SwapStep};
 use super::locations::{SourceLocation, SourceLocations};
 use super::logs::{keep_with_databases, logs_of};
@@ -91,7 +90,12 @@ pub struct RollbackPreview {
 }
 
 /// Plans a rollback to a checkpoint, and changes nothing.
-pub fn outlook(zone: &Zone, checkpoint: CheckpointId, stop: &AtomicBool) -> Result<RollbackPreview, RollbackError> {
+pub fn outlook(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    depth: ComparisonDepth,
+    progress: &RestoreProgress,
+) -> Result<RollbackPreview, RollbackError> {
     let state = zone.state();
     let seq = state.checkpoints.get(&checkpoint).map_or(0, |record| record.seq);
     let held = sources_of(zone, checkpoint);
@@ -117,7 +121,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId, stop: &AtomicBool) -> Resu
             continue;
         }
         let others: Vec<&Candidate<'_>> = candidates.iter().filter(|it| it.source.id != candidate.source.id).collect();
-        match plan_source(zone, seq, checkpoint, candidate, &others, stop)? {
+        match plan_source(zone, seq, checkpoint, candidate, &others, depth, progress)? {
             Ok(planned) => {
                 swapped.push((candidate, planned.swap.clone()));
                 out.planned.push(planned);
@@ -225,7 +229,8 @@ fn plan_source(
     checkpoint: CheckpointId,
     candidate: &Candidate<'_>,
     others: &[&Candidate<'_>],
-    stop: &AtomicBool,
+    depth: ComparisonDepth,
+    progress: &RestoreProgress,
 ) -> Result<OrReason<PlannedSwap>, RollbackError> {
     if !closed(zone, &candidate.held.layers).is_empty() {
         return Ok(Err(t!("it is write-only and can be read only with the owner key: add --with-owner-key")));
@@ -253,7 +258,8 @@ fn plan_source(
     // An undo must not need the owner's key, so `old` gets all files of a write-only source.
     let is_write_only = |held: &HeldSource| zone.state().source_ever(held.source).is_some_and(|it| it.write_only);
     let has_write_only = candidate.places.within(candidate.held).into_iter().any(|(_, held)| is_write_only(held));
-    let changes = if has_write_only { Changes::all() } else { stored.compare(&swap, Direction::Rollback, stop)? };
+    let changes =
+        if has_write_only { Changes::all() } else { stored.compare(&swap, (Direction::Rollback, depth), progress)? };
     let swap = Swap { changes, ..swap };
     let Totals { files, bytes, unchanged_bytes, needs } = stored.totals(&swap)?;
     let after = if swap.only.is_none() { Some(DirAttributes::of(&root.meta, &root.xattrs)) } else { None };

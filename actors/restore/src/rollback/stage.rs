@@ -5,7 +5,6 @@
 //! the swap must never replace a complete tree with an incomplete one.
 
 use std::os::fd::AsFd;
-use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{Mode, open, openat};
 use zoneward_sectors::extract::ExtractRoot;
@@ -16,13 +15,13 @@ use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
-use super::changes::{self, Changes, Direction};
+use super::changes::{self, Changes, ComparisonDepth, Direction};
 use super::intent_log::{RollbackLog, Swap, SwapStep};
 use super::locations::SourceLocations;
 use super::space::SpaceAndEntries;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, RollbackReport};
-use crate::pipeline::{ChunkRequest, Destination, ForeignParts, Safeguards};
+use crate::pipeline::{ChunkRequest, Destination, ForeignParts, Placement, Safeguards};
 use crate::safeguards::torn::TornFiles;
 use crate::tree::join;
 use crate::{HeldSource, OwnerMapping, sources_of};
@@ -45,7 +44,7 @@ pub(super) fn for_rollback(
         let stored =
             StoredSource { places: &places, held: held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?, mapping };
         if !swap.changes.is_current {
-            intent_log.swaps[index].changes = stored.compare(swap, Direction::Rollback, &progress.stop)?;
+            intent_log.swaps[index].changes = stored.compare_all(swap, Direction::Rollback, progress)?;
             intent_log.write(&zone.home)?;
         }
         let swap = &intent_log.swaps[index];
@@ -86,7 +85,7 @@ pub(super) fn for_undo(
         let stored = held.map(|held| StoredSource { places: &places, held, mapping });
         match stored {
             Some(stored) if stored.has_all_files(swap)? => {
-                intent_log.swaps[index].changes = stored.compare(swap, Direction::Undo, &progress.stop)?;
+                intent_log.swaps[index].changes = stored.compare_all(swap, Direction::Undo, progress)?;
                 intent_log.write(&zone.home)?;
                 report.restored.add(&stored.restore(&intent_log.swaps[index], Direction::Undo, threads, progress)?);
             }
@@ -151,27 +150,31 @@ impl StoredSource<'_> {
     fn safeguards<'s>(&'s self, opener: &'s SectorOpener, swap: &Swap) -> Result<Safeguards<'s>, ZoneError> {
         let places = self.places;
         let within = places.within(self.held);
-        Ok(Safeguards {
-            foreign: ForeignParts::all_if(places.is_foreign(self.held.source)?, &self.held.path),
-            fetched: Vec::new(),
-            owners: Some(places.owners(opener, self.held, self.mapping)),
-            // The files stay below their own parent folders.
-            closed_parents: None,
-            torn: TornFiles::with_intact_versions(
-                (places.zone, opener),
-                places.checkpoint,
-                Vec::new(),
-                within,
-                swap.top(),
-            ),
-        })
+        Ok(Safeguards::new(
+            ForeignParts::all_if(places.is_foreign(self.held.source)?, &self.held.path),
+            Vec::new(),
+            places.owners(opener, self.held, self.mapping),
+            Placement::BelowOwnParents,
+            TornFiles::with_intact_versions((places.zone, opener), places.checkpoint, Vec::new(), within, swap.top()),
+        )?)
     }
 
-    pub fn compare(&self, swap: &Swap, direction: Direction, stop: &AtomicBool) -> Result<Changes, RollbackError> {
+    pub fn compare(
+        &self,
+        swap: &Swap,
+        how: (Direction, ComparisonDepth),
+        progress: &RestoreProgress,
+    ) -> Result<Changes, RollbackError> {
         let opener = self.places.zone.opener();
         let mut safeguards = self.safeguards(&opener, swap)?;
         let stored = safeguards.pass(self.entries(&opener, swap)?);
-        changes::compare(swap, direction, stored, self.places.zone.keys().fingerprint_key(), stop)
+        changes::compare(swap, how, stored, self.places.zone.keys().fingerprint_key(), progress)
+    }
+
+    /// Compares during the staging, whose `progress` counts only the restored bytes.
+    fn compare_all(&self, swap: &Swap, to: Direction, progress: &RestoreProgress) -> Result<Changes, RollbackError> {
+        let uncounted = RestoreProgress { stop: progress.stop.clone(), ..RestoreProgress::default() };
+        self.compare(swap, (to, ComparisonDepth::AllContent), &uncounted)
     }
 
     pub fn totals(&self, swap: &Swap) -> Result<Totals, ZoneError> {

@@ -79,6 +79,8 @@ pub(crate) struct Owners<'a> {
     sources: Vec<(Vec<u8>, &'a HeldSource, Option<Renumbering>)>,
     /// The paths among the entries whose content belongs to containers.
     containers: Vec<Vec<u8>>,
+    /// The stored names, if the caller has them already.
+    known_names: Option<SystemAccounts>,
     warnings: BTreeSet<Text>,
 }
 
@@ -104,7 +106,22 @@ impl<'a> Owners<'a> {
         }
         sources.sort_by_key(|(at, ..)| std::cmp::Reverse(at.len()));
         let own_ids = (geteuid().as_raw(), getegid().as_raw());
-        Self { zone, opener, mapping, is_in_place, own_ids, sources, containers, warnings: BTreeSet::new() }
+        Self {
+            zone,
+            opener,
+            mapping,
+            is_in_place,
+            own_ids,
+            sources,
+            containers,
+            known_names: None,
+            warnings: BTreeSet::new(),
+        }
+    }
+
+    /// Uses these stored names, and reads none from the targets.
+    pub fn with_names(self, names: SystemAccounts) -> Self {
+        Self { known_names: Some(names), ..self }
     }
 
     /// Fails if all names are asked for and cannot be read.
@@ -134,7 +151,11 @@ impl<'a> Owners<'a> {
         if names.is_none() {
             let state = self.zone.state();
             let source = show_path(&held.name);
-            let stored = match accounts_of(state, self.opener, &held.layers) {
+            let stored = match &self.known_names {
+                Some(names) => Ok(names.clone()),
+                None => accounts_of(state, self.opener, &held.layers),
+            };
+            let stored = match stored {
                 Ok(stored) => stored,
                 Err(e) if self.mapping == OwnerMapping::All => return Err(e),
                 Err(e) => {

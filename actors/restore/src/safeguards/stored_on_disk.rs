@@ -9,7 +9,7 @@ use std::fs::File;
 
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::restore::{NewestEntry, WantedEntry, has_content};
+use zoneward_sectors::restore::{NewestEntry, WantedEntry};
 use zoneward_sectors::scan::database;
 use zoneward_sectors::tree::entry::{Entry, Meta, path_cmp};
 use zoneward_zone::Zone;
@@ -160,24 +160,12 @@ pub(crate) fn is_untouched(now: &Meta, entry: &Entry) -> bool {
     is_same_inode && now.ctime == then.ctime && has_stamp(now, then) && !entry.unsteady
 }
 
-/// Whether a file of an entry's size has its bytes. It is read, unless it is the very file that was backed up.
-pub(crate) fn has_stored_content(
-    open: impl FnOnce() -> Option<File>,
-    now: &Meta,
-    entry: &Entry,
-    fingerprint_key: &[u8; 32],
-) -> bool {
-    let is_untouched = is_untouched(now, entry);
+/// Whether no program has given a file other bytes than its entry has. The disk may still have damaged it, so this
+/// is no reason to make the file live, or to delete it.
+pub(crate) fn is_unwritten(file: &File, now: &Meta, entry: &Entry) -> bool {
     // A backup copies a database together with its log, and so stores other bytes than the file has.
     let may_be_database = now.size.is_multiple_of(512);
-    if is_untouched && !may_be_database {
-        return true;
-    }
-    let Some(file) = open() else { return false };
-    if is_untouched && matches!(database::is_one(&file), Ok(false)) {
-        return true;
-    }
-    has_content(&file, entry, fingerprint_key)
+    is_untouched(now, entry) && (!may_be_database || matches!(database::is_one(file), Ok(false)))
 }
 
 #[cfg(test)]

@@ -33,9 +33,11 @@ use zoneward_zone::util::paths::STAGED_PREFIX;
 
 use super::plan::{ImportPlan, ImportedSource};
 use super::{UserError, key, of_url, remove_all, remove_slowly};
-use crate::pipeline::{Destination, ForeignParts, Safeguards};
+use crate::OwnerMapping;
+use crate::pipeline::{Destination, ForeignParts, Placement, Safeguards};
 use crate::recover::{FoundState, take_over};
 use crate::rollback::SpaceAndEntries;
+use crate::safeguards::owners::Owners;
 use crate::safeguards::torn::TornFiles;
 use crate::{HeldSource, sources_of};
 
@@ -215,14 +217,18 @@ fn restore_beside(
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
     let around = rustix::fs::stat(dir).map_err(|e| failed("cannot inspect", dir)(e.into()))?;
     let filter = PrivilegeFilter::owned_by(around.st_uid, around.st_gid);
-    let safeguards = Safeguards {
-        foreign: ForeignParts { filter, ..ForeignParts::all_if(!as_stored, &name) },
-        fetched: Vec::new(),
-        // The filter gives all files to the owner of the destination, and an export has no parent folders.
-        owners: None,
-        closed_parents: None,
-        torn: TornFiles::only_named(&name),
+    let foreign = ForeignParts { filter, ..ForeignParts::all_if(!as_stored, &name) };
+    // Without `as_stored`, the filter has given all files to the owner of the destination.
+    let mapping = if as_stored { OwnerMapping::Personal } else { OwnerMapping::Numeric };
+    let owners = Owners::new(from, &opener, mapping, false, std::iter::once((Vec::new(), held.path.clone(), held)));
+    let placement = if as_stored {
+        Placement::AsStored
+    } else {
+        // An export has no parent folders.
+        Placement::Elsewhere { top: staged.clone(), around: dir.to_owned(), stored_parents: Box::new(|| None) }
     };
+    let safeguards = Safeguards::new(foreign, Vec::new(), owners, placement, TornFiles::only_named(&name))
+        .map_err(ZoneError::from)?;
     let entries = entries.map(|entry| entry.map(WantedEntry::from));
     let to = Destination { root: &root, top: &name, settings, has: &|_| false };
     let mut report = safeguards.restore(entries, to, &opener, progress).map_err(|e| match e {

@@ -4,16 +4,18 @@
 //! records are in the state directory and not in the zone's state. After a crash, the intent log shows which tree is
 //! which.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::path_text;
-use zoneward_model::sources::mirrors::MirrorVersion;
+use zoneward_model::sources::mirrors::{MirrorVersion, Verification};
 use zoneward_sectors::fsx::{self, LockedFile};
-use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::tree::accounts::SystemAccounts;
+use zoneward_sectors::tree::ancestors::ParentFolder;
 
 use super::files::MIRRORS;
 use super::{HomeFile, StateDirError, io_at};
@@ -21,6 +23,8 @@ use super::{HomeFile, StateDirError, io_at};
 const SETTINGS: &str = "settings.json";
 const INTENT_LOG: &str = "journal.json";
 const PROGRAM: &str = "program.json";
+const VERIFICATIONS: &str = "verified.json";
+const ORIGIN: &str = "origin.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorSettings {
@@ -32,11 +36,24 @@ pub struct MirrorSettings {
     pub auto_s: Option<u32>,
     /// Files keep their special permissions.
     pub as_stored: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owners_by_name: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub numeric_owners: bool,
 }
 
 impl Default for MirrorSettings {
     fn default() -> Self {
-        Self { keep: 2, start: None, stop: None, check: None, auto_s: None, as_stored: false }
+        Self {
+            keep: 2,
+            start: None,
+            stop: None,
+            check: None,
+            auto_s: None,
+            as_stored: false,
+            owners_by_name: false,
+            numeric_owners: false,
+        }
     }
 }
 
@@ -65,6 +82,32 @@ pub struct MirrorLog {
     /// Set for the mirror of a disk or a machine. Its older versions are undo logs, and not trees.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub images: Option<ImageLog>,
+    /// A hash of the accounts by which the last update has matched the owners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owners_mark: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerificationLog {
+    pub last: Option<Verification>,
+    pub unfinished: Option<VerificationPass>,
+}
+
+/// A verification that has read all before an offset in a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerificationPass {
+    pub so_far: Verification,
+    #[serde(with = "path_text")]
+    pub path: Vec<u8>,
+    pub offset: u64,
+}
+
+/// The accounts of the live node and the folders above the source, as a catalog layer has them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorOrigin {
+    pub layer: LayerId,
+    pub accounts: SystemAccounts,
+    pub parents: Vec<ParentFolder>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +118,9 @@ pub struct ImageLog {
     pub undoing: Option<String>,
     /// The disks that this node had while it was live, by the name of their image. The first fill copies from them.
     pub former: BTreeMap<String, FormerDisk>,
+    /// The files that a verification has found damaged. The next update compares all of their content.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub damaged: BTreeSet<String>,
 }
 
 /// Changes with each write to a file.
@@ -141,11 +187,13 @@ pub enum ProgramState {
     },
 }
 
-/// The two locks. Whoever takes both takes `Program` first.
+/// The locks. Whoever takes several takes them in this order.
 #[derive(Clone, Copy, Debug)]
 pub enum MirrorLock {
     /// Held to run a command for the program, and to keep it stopped.
     Program,
+    /// Held while waiting for `Files`. A verification then stops.
+    Waiting,
     /// Held to change the intent log or any tree.
     Files,
 }
@@ -198,6 +246,22 @@ impl MirrorRecords {
         self.store(INTENT_LOG, intent_log)
     }
 
+    pub fn verifications(&self) -> Result<VerificationLog, StateDirError> {
+        Ok(self.load(VERIFICATIONS)?.unwrap_or_default())
+    }
+
+    pub fn set_verifications(&self, log: &VerificationLog) -> Result<(), StateDirError> {
+        self.store(VERIFICATIONS, log)
+    }
+
+    pub fn origin(&self) -> Result<Option<MirrorOrigin>, StateDirError> {
+        self.load(ORIGIN)
+    }
+
+    pub fn set_origin(&self, origin: &MirrorOrigin) -> Result<(), StateDirError> {
+        self.store(ORIGIN, origin)
+    }
+
     /// `None` if no command has run yet.
     pub fn program(&self) -> Result<Option<ProgramState>, StateDirError> {
         self.load(PROGRAM)
@@ -219,6 +283,7 @@ impl MirrorRecords {
         self.make()?;
         let path = self.dir.join(match lock {
             MirrorLock::Program => "program.lock",
+            MirrorLock::Waiting => "waiting.lock",
             MirrorLock::Files => "files.lock",
         });
         fsx::open_rw(&path, 0o600).and_then(LockedFile::take).map_err(io_at("lock", &path))

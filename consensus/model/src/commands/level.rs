@@ -36,6 +36,7 @@ impl Command {
             | Self::RenameSource { .. } => 6,
             Self::ConfirmRetention { confirmed, .. } if !confirmed.sources.is_empty() => 6,
             Self::PutSource { source } if !source.filters.is_empty() => 6,
+            Self::Mirror { change, .. } if change.needs_verify_level() => 7,
             Self::Mirror { change: MirrorChange::Report { report }, .. } if report.obstacle.is_some() => 6,
             Self::Rebase { chains, .. } if chains.iter().any(|chain| chain.erased.is_some()) => 6,
             Self::OpenSector { assigned, .. } if !assigned.is_empty() => 7,

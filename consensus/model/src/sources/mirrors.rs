@@ -24,6 +24,8 @@ use crate::sources::workloads::Workload;
 pub const MIRRORED: &str = "a source that has mirrors";
 /// The name of a disk's image, in its checkpoints and in its mirrors.
 pub const DISK_IMAGE: &str = "disk.raw";
+/// The feature level from which the state has verifications of mirrors, and their warnings about owners.
+pub const VERIFY_LEVEL: u32 = 7;
 
 /// The folders of one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +52,17 @@ pub struct MirrorFolder {
     pub auto_s: Option<u32>,
     /// The folder was live when another took over. The disks of a machine are apart after a switch too.
     pub is_apart: bool,
+    /// Identifies the last [`MirrorChange::Verify`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify_request: Option<u64>,
     pub report: MirrorReport,
+}
+
+impl MirrorFolder {
+    /// Whether a switch has asked for a verification, and none that began afterwards is reported yet.
+    pub fn owes_verification(&self) -> bool {
+        self.verify_request.is_some() && self.report.verified.and_then(|last| last.request) != self.verify_request
+    }
 }
 
 /// A node's latest report on its folder.
@@ -71,6 +83,23 @@ pub struct MirrorReport {
     /// Why the machine in the folder could not be started on its node.
     #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "serialize_in_full")]
     pub obstacle: Option<Text>,
+    /// The last complete verification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified: Option<Verification>,
+    /// A warning about files whose owner has no matching account on the folder's node.
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "serialize_in_full")]
+    pub owners: Option<Text>,
+}
+
+/// One reading of all files of a mirror from its disk, in which they were compared with the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Verification {
+    pub began_ms: u64,
+    /// The folder's `verify_request` when it began.
+    pub request: Option<u64>,
+    /// The number of files that differed.
+    pub damaged: u64,
 }
 
 /// The content of a source in one checkpoint.
@@ -122,7 +151,7 @@ pub struct MirrorMove {
     pub turn: u64,
 }
 
-/// A change of one source's folders. All but `Remove` are about the sender's own folder.
+/// A change of one source's folders. All but `Remove` and `Verify` are about the sender's own folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum MirrorChange {
@@ -148,6 +177,22 @@ pub enum MirrorChange {
     },
     /// A mirror begins the wait for an automatic takeover.
     Challenge {},
+    /// The live node asks a mirror for a new verification. `request` differs from all earlier ones.
+    Verify {
+        node: NodeId,
+        request: u64,
+    },
+}
+
+impl MirrorChange {
+    /// Whether it needs [`VERIFY_LEVEL`].
+    pub fn needs_verify_level(&self) -> bool {
+        match self {
+            Self::Verify { .. } => true,
+            Self::Report { report } => report.verified.is_some() || report.owners.is_some(),
+            _ => false,
+        }
+    }
 }
 
 impl Mirrors {

@@ -50,6 +50,8 @@ fn folders(v: &PageRequest, s: &SourceView) -> Html {
                         @if folder.state != FolderState::Live { @if let Some(at) = &folder.as_of { " · " (v.moment(at)) } }
                         @if let Some(why) = &folder.why { br; (english(v, why)) }
                         @if let Some(why) = &folder.obstacle { br; (say!(v, "The virtual machine could not start here:")) " " (english(v, why)) }
+                        @if let Some(why) = &folder.owner_warning { br; (english(v, why)) }
+                        @if let Some(at) = &folder.verified { br; (say!(v, "Last verified:")) " " (v.moment(at)) }
                         @for path in &folder.put_aside { br; (named(say!(v, "Moved aside: @"), &[path])) }
                     }
                 }

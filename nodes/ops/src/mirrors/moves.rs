@@ -15,18 +15,22 @@ use zoneward_model::RefusalCode;
 use zoneward_model::commands::Command;
 use zoneward_model::planning::gate::AwaitedWork;
 use zoneward_model::records::{CheckpointKind, State, TaskState};
-use zoneward_model::sources::mirrors::{MirrorVersion, MoveReason};
+use zoneward_model::sources::mirrors::{
+    MirrorChange, MirrorFolder, MirrorVersion, MoveReason, VERIFY_LEVEL, Verification,
+};
 use zoneward_restore::mirror::MirrorTrees;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_zone::util::clock::now_ms;
 
 pub use self::switch::switch;
 pub use self::takeover::{Takeover, takeover};
 use super::ransomware_check::{SuspectFiles, alarm_in, finding};
 use super::update::newest;
-use super::{MirrorObserver, images, is_reachable, known, program, word};
+use super::{MirrorObserver, change, images, is_reachable, known, program, word};
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::health::alarms;
+use crate::text::units::count;
 
 /// How long a mirror may fail before a switch aborts: it may have to wait for a copy on a target that it reaches.
 const FAILING: Duration = Duration::from_secs(30);
@@ -43,6 +47,8 @@ pub struct MovedSource {
     pub moment_ms: Option<u64>,
     /// Only a takeover sets it.
     pub suspect: Option<SuspectFiles>,
+    /// The last verification of its mirror.
+    pub verified: Option<Verification>,
 }
 
 impl MovedSource {
@@ -53,6 +59,13 @@ impl MovedSource {
         }
         let task = state.checkpoints.get(&self.version.checkpoint).and_then(|c| c.content_of(self.source));
         task.map_or(0, |task| task.as_of_ms)
+    }
+
+    /// A warning if its backup has torn files.
+    fn torn_files(&self, state: &State) -> Option<Text> {
+        let torn = state.checkpoints.get(&self.version.checkpoint)?.task(self.source)?.stats.unsteady;
+        let path = word(&self.path);
+        (torn > 0).then(|| t!("{path} has files that changed during their backup, and may be corrupt: {torn}"))
     }
 }
 
@@ -153,6 +166,47 @@ impl MoveWaiter<'_, '_> {
 
     /// Waits until all mirrors on the new node have the newest backup.
     fn mirrors(&self, deadline: Option<Instant>) -> Result<Arc<State>, Failure> {
+        self.mirrors_unless(deadline, |_| false)
+    }
+
+    /// Asks the new node to read all files of its mirrors. `false` if the zone's level does not allow that.
+    fn request_verification(&self) -> Result<bool, Failure> {
+        if self.cx.newest_state().feature_level() < VERIFY_LEVEL {
+            return Ok(false);
+        }
+        for id in self.sources {
+            change(self.cx, *id, MirrorChange::Verify { node: self.to, request: now_ms() })?;
+        }
+        Ok(true)
+    }
+
+    /// Waits until the new node has done that, and has repaired the damaged files. It takes as long as its disk needs,
+    /// so there is no deadline. Returns the warnings.
+    fn verified(&self) -> Result<Vec<Text>, Failure> {
+        let name = self.cx.state().label(self.to);
+        (self.watch.say)(t!("verifying the mirror on {name}"));
+        let state = self.mirrors_unless(None, MirrorFolder::owes_verification)?;
+        let mut warnings = Vec::new();
+        for mirror in self.sources.iter().filter_map(|id| state.sources.get(id)?.mirror_on(self.to)) {
+            let path = word(&mirror.path);
+            let damaged = mirror.report.verified.map_or(0, |last| last.damaged);
+            if damaged > 0 {
+                warnings.push(t!(
+                    "{path} on {name} had damaged files, which were fetched again: {}. Check its disk",
+                    count(damaged)
+                ));
+            }
+            warnings.extend(mirror.report.owners.as_ref().map(|why| t!("{path} on {name}: {why}")));
+        }
+        Ok(warnings)
+    }
+
+    /// Like [`Self::mirrors`], but it also waits while one `is_busy`.
+    fn mirrors_unless(
+        &self,
+        deadline: Option<Instant>,
+        is_busy: impl Fn(&MirrorFolder) -> bool,
+    ) -> Result<Arc<State>, Failure> {
         let mut failing_since: Option<Instant> = None;
         let are_ready = |state: &State| {
             let mut is_ready = true;
@@ -161,7 +215,7 @@ impl MoveWaiter<'_, '_> {
                 let source = known(state, *id)?;
                 let mirror =
                     source.mirror_on(self.to).ok_or_else(|| not_moved("the mirror was removed in the meantime"))?;
-                is_ready &= state.is_ready(source, mirror);
+                is_ready &= state.is_ready(source, mirror) && !is_busy(mirror);
                 failure = failure.or(mirror.report.failure.as_ref());
             }
             let Some(why) = failure else {
@@ -207,11 +261,7 @@ impl MoveWaiter<'_, '_> {
         for one in moved {
             let source = known(&state, one.source)?;
             warnings.extend(alarms::warnings(&state, self.cx.me(), one.version.checkpoint, &[source]));
-            let task = state.checkpoints.get(&one.version.checkpoint).and_then(|c| c.task(one.source));
-            if let Some(torn) = task.map(|task| task.stats.unsteady).filter(|count| *count > 0) {
-                let path = word(&one.path);
-                warnings.push(t!("{path} has files that changed during their backup, and may be corrupt: {torn}"));
-            }
+            warnings.extend(one.torn_files(&state));
             let advice = t!("to restore the last good versions: zoneward undo {}", word(&one.path));
             let has_corrupted_moments = one.suspect.as_ref().is_some_and(|suspect| suspect.corrupted_in_moments > 0);
             let took_corruption = one.moment_ms.is_some() && has_corrupted_moments;
@@ -246,7 +296,7 @@ impl MoveWaiter<'_, '_> {
     fn lock_trees(&self) -> Result<Vec<MirrorTrees>, Failure> {
         let mut all = Vec::new();
         for id in self.sources {
-            all.push(self.watch.lock(|| MirrorTrees::try_lock(self.cx.home(), *id))?);
+            all.push(self.watch.lock_trees(self.cx.home(), *id)?);
         }
         Ok(all)
     }
@@ -261,6 +311,7 @@ impl MoveWaiter<'_, '_> {
                 version: mirror.report.holds?,
                 moment_ms: None,
                 suspect: None,
+                verified: mirror.report.verified,
             })
         };
         self.sources.iter().filter_map(one).collect()

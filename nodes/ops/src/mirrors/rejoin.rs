@@ -133,7 +133,7 @@ pub fn rejoin(
     if records.program()? != Some(ProgramState::Stopped) {
         ProgramCommands { records: &records, settings: &records.settings()?, folder: own.to_owned() }.stop()?;
     }
-    let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
+    let mut trees = watch.lock_trees(cx.home(), id)?;
     let mut warnings = Vec::new();
     if source.has_images() {
         standby::retire(cx.home(), source)?;

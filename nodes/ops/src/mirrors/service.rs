@@ -8,6 +8,7 @@
 //! job can block for long, and none may delay another. Above all, the program is stopped on time while the zone does
 //! not respond.
 
+mod audit;
 mod failover;
 mod files;
 mod supervision;
@@ -47,7 +48,7 @@ const PROBE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct MirrorKeeper {
     pub home: PathBuf,
-    /// After this time, all files of a mirror are compared again.
+    /// The length of a day. After it, the sizes and times of all files of a mirror are compared again.
     pub day_ms: u64,
 }
 

@@ -38,6 +38,8 @@ pub struct SettingsChange {
     pub check: Option<String>,
     pub auto_s: Option<u32>,
     pub as_stored: Option<bool>,
+    pub owners_by_name: Option<bool>,
+    pub numeric_owners: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -60,6 +62,9 @@ impl SettingsChange {
             check: text(&self.check, &old.check),
             auto_s: self.auto_s.or(old.auto_s).filter(|seconds| *seconds > 0),
             as_stored: self.as_stored.unwrap_or(old.as_stored),
+            // Each of the two ends the other.
+            owners_by_name: self.owners_by_name.unwrap_or(old.owners_by_name && self.numeric_owners != Some(true)),
+            numeric_owners: self.numeric_owners.unwrap_or(old.numeric_owners && self.owners_by_name != Some(true)),
         };
         let bad = |what: Text| Err(Failure::new(table::BAD_COMMAND_LINE, what));
         let commands = [&new.start, &new.stop, &new.check];
@@ -203,7 +208,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     }
 
     let mut warnings = if source.has_images() { images::review(cx, source, &path, &settings)? } else { Vec::new() };
-    let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
+    let mut trees = watch.lock_trees(cx.home(), id)?;
     MirrorTrees::prepare(&path)
         .map_err(|e| Failure::from(e).help("no mirror was added; fix the cause, or choose another folder"))?;
     if source.has_images() {
@@ -364,7 +369,7 @@ pub fn remove(
     }
     change(cx, id, MirrorChange::Remove { node })?;
     if node == cx.me() && !cx.is_rehearsal() {
-        watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?.forget()?;
+        watch.lock_trees(cx.home(), id)?.forget()?;
         records.set_settings(&MirrorSettings::default())?;
     }
     let mut warnings = Vec::new();

@@ -8,7 +8,7 @@ use zoneward_actors::node::NodeReport;
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::SILENT_MS;
 use zoneward_model::records::{Checkpoint, Source, State};
-use zoneward_model::sources::mirrors::{MirrorFolder, MirrorMove};
+use zoneward_model::sources::mirrors::{MirrorFolder, MirrorMove, Verification};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::util::clock::now_ms;
 
@@ -68,6 +68,19 @@ pub struct MirrorView {
     pub as_of: Option<String>,
     #[serde(skip)]
     pub as_of_ms: Option<u64>,
+    /// When its files were last read and compared with the backup. It is missing before the first time.
+    #[schema(format = DateTime)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified: Option<String>,
+    #[serde(skip)]
+    pub verification: Option<Verification>,
+    /// The number of its files that changed during their backup.
+    #[serde(skip)]
+    pub torn_files: u64,
+    /// Why some of its files do not have the owner that they have on the live node.
+    #[schema(value_type = Option<String>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner_warning: Option<Text>,
     /// Older versions on the same node, newest first.
     pub kept: Vec<KeptView>,
     /// Folders on that node with files that were in no backup.
@@ -149,7 +162,8 @@ impl MirrorView {
         let last =
             if folder.is_apart { None } else { state.checkpoints.values().filter(has_layer).max_by_key(|c| c.seq) };
         let last = last.or_else(|| state.checkpoints.get(&holds?.checkpoint));
-        let as_of_ms = last.and_then(|c| c.content_of(source.id)).map(|task| task.as_of_ms);
+        let task = last.and_then(|c| c.content_of(source.id));
+        let as_of_ms = task.map(|task| task.as_of_ms);
         Self {
             source: show_path(&state.full_name(source)),
             path: show_path(&folder.path),
@@ -160,6 +174,10 @@ impl MirrorView {
             put_aside: report.put_aside.clone(),
             auto_seconds: folder.auto_s,
             obstacle: report.obstacle.clone(),
+            verified: report.verified.map(|last| utc_time(last.began_ms)),
+            verification: report.verified,
+            torn_files: if is_live { 0 } else { task.map_or(0, |task| task.stats.unsteady) },
+            owner_warning: report.owners.clone(),
             device,
             why,
             as_of_ms,

@@ -197,8 +197,12 @@ fn every_stored_field_is_a_key_or_known_as_none() {
     has_fields::<names::NameMapping>("dfs", "everywhere=path nodes=node bucket=credentials-file", "");
     has_fields::<bucket_store::BucketStore>("store", "copies", "turn engines buckets emptied");
     has_fields::<bucket_store::StoreDisk>("store-disk", "path size reserve", "mark is_leaving");
-    has_fields::<mirrors::MirrorFolder>("mirror", "path=to auto_s=auto", "is_apart report");
-    has_fields::<MirrorSettings>("mirror", "keep start stop check auto_s=auto as_stored", "");
+    has_fields::<mirrors::MirrorFolder>("mirror", "path=to auto_s=auto", "is_apart verify_request report");
+    has_fields::<MirrorSettings>(
+        "mirror",
+        "keep start stop check auto_s=auto as_stored owners_by_name numeric_owners",
+        "",
+    );
     has_fields::<Profile>("person", "name role sources=source days=password-days", "");
     has_fields::<Channel>("notify", "name language device=node way=kind", "added_ms");
     has_fields::<Mail>("notify", "to from host=server port=server tls login=user ca=ca-file", "");

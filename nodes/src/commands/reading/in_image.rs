@@ -140,7 +140,9 @@ pub(crate) fn restore(
     destination::check(ReadingDevice::of(zone), &to, DestinationKind::Folder)?;
     let report = watched(g, &show_path(&name_of(spot)), |watch| {
         let (mut inside, top) = find(zone, spot)?;
-        Ok::<_, Failure>(from_image::restore(zone, &mut inside, top, &to, rule, &watch.files)?)
+        let name = name_of(spot);
+        let path = InnerPath::parse(&name).map(|path| path.rest).unwrap_or_default();
+        Ok::<_, Failure>(from_image::restore(zone, &mut inside, (path, top), &to, rule, &watch.files)?)
     })?;
     Ok(restore::tell(out, &report, Some(&to), started.elapsed().as_secs_f64()))
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zoneward_base::message::Text;
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::health::alarms;
@@ -19,7 +20,7 @@ use zoneward_ops::i18n::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
 use zoneward_ops::process::interrupt;
 use zoneward_ops::text::units::{bytes, count, show_path, shown};
 use zoneward_restore::rollback::{
-    self, RollbackError, RollbackLog, RollbackPhase, RollbackPreview, RollbackReport, SkipCause,
+    self, ComparisonDepth, RollbackError, RollbackLog, RollbackPhase, RollbackPreview, RollbackReport, SkipCause,
 };
 use zoneward_sectors::restore::RestoreProgress;
 use zoneward_zone::Zone;
@@ -93,7 +94,9 @@ fn to_checkpoint(
         }
         return Err(refuse_second(&log));
     }
-    let seen = rollback::outlook(zone, id, &interrupt::stop()).map_err(failure)?;
+    let depth = if apply { ComparisonDepth::AllContent } else { ComparisonDepth::Preview };
+    let compare = |progress: &RestoreProgress| rollback::outlook(zone, id, depth, progress);
+    let seen = with_progress(g, t!("compared with the checkpoint"), 0, compare).map_err(failure)?;
     let sources = Vec::from_iter(seen.planned.iter().filter_map(|it| zone.state().source_ever(it.swap.source)));
     for line in alarms::warnings(zone.state(), zone.node(), id, &sources) {
         out.warn(line);
@@ -144,8 +147,9 @@ fn go_on(
     partly: bool,
 ) -> Result<i32, Failure> {
     let started = Instant::now();
-    let done =
-        with_progress(g, intent_log, |intent_log, progress| rollback::go_on(zone, intent_log, threads(), progress));
+    let total = intent_log.changed_bytes();
+    let stage = |progress: &RestoreProgress| rollback::go_on(zone, intent_log, threads(), progress);
+    let done = with_progress(g, t!("next to the current files"), total, stage);
     let done = done.map_err(|e| explained(out, zone, e))?;
     report::done(out, intent_log, &done, started.elapsed().as_secs_f64());
     Ok(code_of(&done, partly))
@@ -156,16 +160,12 @@ fn code_of(done: &RollbackReport, partly: bool) -> i32 {
     if done.is_fine() && !partly { 0 } else { exit::INCOMPLETE }
 }
 
-fn with_progress(
-    g: &GlobalArgs,
-    intent_log: &mut RollbackLog,
-    run: impl FnOnce(&mut RollbackLog, &RestoreProgress) -> Result<RollbackReport, RollbackError>,
-) -> Result<RollbackReport, RollbackError> {
+fn with_progress<T>(g: &GlobalArgs, label: Text, total: u64, run: impl FnOnce(&RestoreProgress) -> T) -> T {
     let progress = Arc::new(RestoreProgress { stop: interrupt::stop(), ..RestoreProgress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
-    meter.total.store(intent_log.changed_bytes(), Ordering::Relaxed);
-    meter.label(t!("next to the current files"));
+    meter.total.store(total, Ordering::Relaxed);
+    meter.label(label);
     let _shown = {
         let progress = progress.clone();
         ProgressDisplay::start(g, meter, move |m| {
@@ -173,7 +173,7 @@ fn with_progress(
             m.file(&progress.current.ask());
         })
     };
-    run(intent_log, &progress)
+    run(&progress)
 }
 
 fn undo(out: Out, zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<i32, Failure> {

@@ -4,6 +4,8 @@ mod faults;
 mod focus;
 mod moves;
 mod ruin;
+mod safeguards;
+mod verification;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

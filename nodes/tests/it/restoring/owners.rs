@@ -158,6 +158,27 @@ fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers(
 }
 
 #[test]
+fn an_import_into_an_open_folder_is_closed_to_others() {
+    let b = Bench::with_zone();
+    b.write("src/diary", "private");
+    for open in ["", "src"] {
+        set_mode(b.path(open), 0o755);
+    }
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["user", "add", "ann", "--source", &b.arg("src")]);
+    let as_ann = |b: &Bench, args: &[&str]| {
+        ended_with(0, &b.command(args).env("ZONEWARD_USER_PASSPHRASE", "theirs alone").output().unwrap())
+    };
+    as_ann(&b, &["user", "key", "ann", "--kit", "kit.html", "--passphrase"]);
+    as_ann(&b, &["user", "export", "ann", "--to", "export"]);
+    let other = Bench::with_zone();
+    let at = format!("{}={}", b.arg("src"), b.arg("imported"));
+    let said = as_ann(&other, &["user", "import", &b.arg("export"), "--grant", "--at", &at]);
+    assert!(said.contains("inaccessible to other users"), "{said}");
+    assert_eq!(b.path("imported").metadata().unwrap().mode() & 0o777, 0o700);
+}
+
+#[test]
 fn a_restore_to_an_open_folder_opens_nothing_that_a_closed_parent_protected() {
     let b = Bench::new();
     b.write("ann/docs/sub/file", "private");

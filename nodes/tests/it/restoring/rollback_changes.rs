@@ -55,6 +55,31 @@ fn a_rollback_leaves_unchanged_files_in_place() {
 }
 
 #[test]
+fn damage_that_only_the_disk_shows_is_repaired_by_a_rollback_its_undo_and_a_restore_in_place() {
+    let b = Bench::new();
+    let Some(disk) = Disk::image("ext4", &b.path("disk")) else { return };
+    let names = ["disk/app/ledger", "disk/app/deep/index"];
+    let content = |number: usize| noise(number as u64, 9 << 20);
+    for (number, name) in names.iter().enumerate() {
+        b.write(name, content(number));
+    }
+    b.init();
+    // A backup doubts the times of files that have just changed.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    b.expect(0, &["backup", "disk/app"]);
+    for (number, command) in [
+        (0, &["rollback", "1", "--apply"][..]),
+        (1, &["rollback", "--undo"][..]),
+        (0, &["restore", "1", "--in-place"][..]),
+    ] {
+        let file = b.path(names[number]);
+        disk.damage(&file, (8 - number as u64) << 20);
+        b.expect(0, command);
+        assert!(disk.read(&file) == content(number), "{command:?}");
+    }
+}
+
+#[test]
 fn a_rollback_needs_space_only_for_the_changed_files() {
     let b = Bench::new();
     let Some(_disk) = Disk::small(&b.path("src"), "4m") else { return };

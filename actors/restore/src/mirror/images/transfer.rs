@@ -11,8 +11,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use rustix::fs::{SeekFrom, seek};
-use rustix::io::Errno;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::fsx;
 use zoneward_sectors::restore::{RestoreProgress, SequentialFileReader};
@@ -24,6 +22,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::undo_log::{BATCH_LEN, PIECE_LEN, UndoLog, Writes, is_zero};
 use crate::mirror::compare::SourceCatalogs;
+use crate::safeguards::content_check::next_data;
 
 /// The unit in which files are compared and written, in bytes.
 const BLOCK_LEN: u64 = 4096;
@@ -102,16 +101,6 @@ pub fn has_content(stored: &SourceCatalogs<'_>, disk: &mut LocalDisk, extents: &
         }
     }
     Ok(true)
-}
-
-/// The first offset from `at` on that may not be in a hole.
-fn next_data(file: &File, at: u64) -> u64 {
-    match seek(file, SeekFrom::Data(at)) {
-        Ok(start) => start,
-        Err(Errno::NXIO) => u64::MAX,
-        // Some file systems know no holes.
-        Err(_) => at,
-    }
 }
 
 /// One update of a mirror's files. An error that carries a [`ZoneError`] is not that of a file.

@@ -66,6 +66,25 @@ impl Two {
 }
 
 #[test]
+fn only_a_report_for_the_last_request_settles_a_verification() {
+    let mut two = Two::new();
+    let Two { nas, attic, .. } = two;
+    let verify = |node, request| MirrorChange::Verify { node, request };
+    assert_eq!([two.change(attic, verify(attic, 1)), two.change(nas, verify(nas, 1))], [UNFIT; 2]);
+    let owes = |two: &Two| two.source().mirrors.folders[&attic].owes_verification();
+    assert!(!owes(&two));
+    assert_eq!(two.change(nas, verify(attic, 2)), CommandOutcome::Done);
+    for (request, still_owes) in [(None, true), (Some(3), true), (Some(2), false)] {
+        let verified = Some(Verification { began_ms: 9, request, damaged: 0 });
+        let change = MirrorChange::Report { report: MirrorReport { verified, ..MirrorReport::default() } };
+        assert_eq!(Command::Mirror { source: s::source(1), change: change.clone() }.level(), VERIFY_LEVEL);
+        assert_eq!(two.change(attic, change), CommandOutcome::Done);
+        assert_eq!(owes(&two), still_owes, "{request:?}");
+    }
+    assert_eq!(Command::Mirror { source: s::source(1), change: verify(attic, 1) }.level(), VERIFY_LEVEL);
+}
+
+#[test]
 fn a_switch_needs_the_live_device_the_newest_backup_and_the_present_turn() {
     let mut two = Two::new();
     let Two { nas, attic, .. } = two;

@@ -142,7 +142,12 @@ impl SourceView {
                 .into_iter()
                 .map(|folder| {
                     let outside = |why: Option<_>| why.map(|why| api.outside(&why));
-                    MirrorView { why: outside(folder.why), obstacle: outside(folder.obstacle), ..folder }
+                    MirrorView {
+                        why: outside(folder.why),
+                        obstacle: outside(folder.obstacle),
+                        owner_warning: outside(folder.owner_warning),
+                        ..folder
+                    }
                 })
                 .collect(),
             moves: MoveView::all(state, s),

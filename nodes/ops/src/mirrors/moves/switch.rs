@@ -1,13 +1,13 @@
-//! A switch is run on the live node. It updates the mirror while the program runs, then stops the program, backs up the
-//! last changes, and moves only when the mirror has them.
+//! A switch is run on the live node. It has the mirror updated and verified while the program runs, then stops the
+//! program, backs up the last changes, and moves only when the mirror has them.
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
 use zoneward_model::records::{MemberState, Source, State};
-use zoneward_model::sources::mirrors::{MirrorChange, MoveReason};
+use zoneward_model::sources::mirrors::{MirrorChange, MoveReason, VERIFY_LEVEL};
 use zoneward_restore::mirror::MirrorTrees;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::standby;
@@ -22,6 +22,9 @@ use crate::mirrors::update::newest;
 use crate::mirrors::{MirrorObserver, change, images, known, path_of, portability, refused, word};
 use crate::text::units::{plural, show_path};
 use crate::{OpContext, OpOutcome};
+
+/// After a verification of this length, the writes since are transferred before the program stops.
+const LONG_VERIFICATION: Duration = Duration::from_secs(30);
 
 /// A source that a switch moves off this node.
 struct LiveFolder<'a> {
@@ -55,17 +58,32 @@ pub fn switch(
         (watch.say)(warning.clone());
     }
     // The slow steps come while the program still runs. Nobody can interrupt a daemon, so its switch has a timeout.
-    let deadline = if how == MoveReason::Check { Some(Instant::now() + program::LIMIT) } else { None };
-    (watch.say)(t!("bringing the mirror on {name} up to date"));
+    let deadline = || if how == MoveReason::Check { Some(Instant::now() + program::LIMIT) } else { None };
     // A disk cannot be read while it is in use.
     let is_readable = |folder: &&LiveFolder<'_>| !folder.source.has_images() || standby::is_machine(folder.source);
     let readable = Vec::from_iter(folders.iter().filter(is_readable).map(|folder| folder.id));
-    if !readable.is_empty() {
-        MoveWaiter { sources: &readable, ..waiter }.back_up(deadline)?;
+    let catch_up = |deadline, warnings: &mut Vec<Text>| {
+        (watch.say)(t!("bringing the mirror on {name} up to date"));
+        if !readable.is_empty() {
+            MoveWaiter { sources: &readable, ..waiter }.back_up(deadline)?;
+        }
+        request_trials(&waiter, &folders, warnings)?;
+        waiter.judge(&cx.newest_state(), how)?;
+        waiter.mirrors(deadline)
+    };
+    let is_verifying = waiter.request_verification()?;
+    catch_up(deadline(), &mut warnings)?;
+    let verifying = Instant::now();
+    let unverified =
+        t!("the mirror on {name} is not verified, because that needs feature level {VERIFY_LEVEL}: update all nodes");
+    for warning in if is_verifying { waiter.verified()? } else { vec![unverified] } {
+        (watch.say)(warning.clone());
+        warnings.push(warning);
     }
-    request_trials(&waiter, &folders, &mut warnings)?;
-    waiter.judge(&cx.newest_state(), how)?;
-    waiter.mirrors(deadline)?;
+    if verifying.elapsed() > LONG_VERIFICATION {
+        // Its warnings would repeat those of the first round.
+        catch_up(deadline(), &mut Vec::new())?;
+    }
 
     // The daemon may still be deleting older versions. Wait for that before the program stops.
     waiter.lock_trees()?;

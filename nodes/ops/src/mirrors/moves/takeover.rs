@@ -1,5 +1,5 @@
 //! A takeover is run on the mirror's node when the live one is lost, and continues from the newest available backup or
-//! recovery point.
+//! recovery point. It does not wait for a verification, and says when the last one was.
 
 use std::time::Instant;
 
@@ -12,6 +12,7 @@ use zoneward_restore::mirror::moving::Readiness;
 use zoneward_restore::mirror::{MirrorTrees, UpdateTrail};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sources::standby;
+use zoneward_zone::home::mirrors::MirrorRecords;
 
 use super::{ASK, MoveWaiter, MovedSource, answers, not_moved};
 use crate::errors::{Failure, exit, table};
@@ -84,18 +85,21 @@ pub fn takeover(
         }
         let obstacle = images::obstacle(cx, source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(obstacle.map(|why| images::cannot_start(&state.label(me), &why)));
-        planned.push(MovedSource { source: *id, path, version, moment_ms: None, suspect: None });
+        let verified = MirrorRecords::of(cx.home(), *id).verifications()?.last;
+        planned.push(MovedSource { source: *id, path, version, moment_ms: None, suspect: None, verified });
         turns.push((*id, source.mirrors.turn));
     }
     if !request.apply {
         for one in &mut planned {
             warnings.extend(add_last_moment(cx, &state, request, one, None, watch)?);
+            warnings.extend(one.torn_files(&state));
+            warnings.extend(own_mirror(&state, known(&state, one.source)?, me)?.report.owners.clone());
         }
         return Ok(OpOutcome::with_warnings(planned, warnings));
     }
     let mut locked = Vec::new();
     for one in &planned {
-        let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), one.source))?;
+        let mut trees = watch.lock_trees(cx.home(), one.source)?;
         warnings.extend(fetch_backup(cx, request, one, &mut trees, watch)?);
         locked.push(trees);
     }
@@ -103,6 +107,7 @@ pub fn takeover(
     let mut moved = waiter.moved(&cx.newest_state());
     for (id, trees) in request.sources.iter().zip(&mut locked) {
         if let Some(one) = moved.iter_mut().find(|one| one.source == *id) {
+            one.verified = trees.verified()?;
             warnings.extend(add_last_moment(cx, &state, request, one, Some(trees), watch)?);
         }
     }

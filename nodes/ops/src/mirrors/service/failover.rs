@@ -116,7 +116,8 @@ impl FolderKeeper {
         let sources = vec![(self.id, source.mirrors.turn)];
         self.context().propose(Command::MoveSources { sources, to: self.me(), how: MoveReason::Auto })?;
         let at = moment.value.at_ms.map(crate::text::units::utc_time);
-        warn!(source = %self.id, seq = backup.seq, moment = at, "taken over: the live device is silent");
+        let verified = trees.verified()?.map(|last| crate::text::units::utc_time(last.began_ms));
+        warn!(source = %self.id, seq = backup.seq, moment = at, verified, "taken over: the live device is silent");
         if !moment.warnings.is_empty() {
             warn!(source = %self.id, "the folder may lack its last moments: zoneward versions lists them");
         }

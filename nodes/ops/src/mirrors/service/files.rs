@@ -1,5 +1,5 @@
-//! The thread that looks after a folder's files. A mirror is updated after each backup, and compared in full once a
-//! day. During an alarm, the last good version is kept beside it.
+//! The thread that looks after a folder's files. A mirror is updated after each backup, compared by sizes and
+//! times once a day, and verified in between. During an alarm, the last good version is kept beside it.
 //!
 //! A folder that has become live loses its older versions, because they share files with it. This thread also runs the
 //! program's `--check`, and switches to a mirror if that keeps failing.
@@ -17,6 +17,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::steady_ms;
 use zoneward_zone::util::log::{again, dropped};
 
+use super::audit::AuditJob;
 use super::{FolderKeeper, MirrorBackoff, PROBE};
 use crate::errors::Failure;
 use crate::mirrors::program::running;
@@ -86,6 +87,7 @@ impl FolderKeeper {
     /// Updates the mirror. While the folder is live, it deletes the older versions and runs `--check`.
     pub(super) fn keep_files(&self) {
         let mut job = FileJob::new();
+        let mut audit = AuditJob::new();
         self.each_tick(|state, source| {
             job.note_last_good(state, self.id);
             let is_started = source.is_live_on(self.me()) && source.mirrors.is_started;
@@ -111,6 +113,11 @@ impl FolderKeeper {
                     job.is_cleared = self.clear(job.good)?;
                     Ok(())
                 });
+            }
+            if let Some(mirror) = source.mirror_on(self.me())
+                && job.ready_at == Some(state.revision)
+            {
+                self.audit(&mut audit, state, mirror);
             }
             if is_started && job.checked.elapsed() > PROBE {
                 self.check(state, source, &mut job.failed_checks);
@@ -157,7 +164,7 @@ impl FolderKeeper {
     }
 
     /// Whether the gate blocks updates, as during a pause.
-    fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         let state = self.node.cluster.view();
         let Some(gate) = self.node.gate(&state) else { return false };
         gate.hold_mirror(self.id).is_some()

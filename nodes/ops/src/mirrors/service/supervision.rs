@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::info;
 use zoneward_backup::heads::freshness::demand_newest;
 use zoneward_model::records::Source;
-use zoneward_restore::mirror::MirrorTrees;
 use zoneward_sources::kinds::folder::require_present;
 use zoneward_sources::standby;
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -186,7 +185,7 @@ impl FolderKeeper {
             }
             *is_in_doubt = false;
         }
-        let lock = || self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id));
+        let lock = || self.watch().lock_trees(&self.home, self.id);
         if !source.has_images() {
             // Many programs would create a missing folder, and start with no data.
             let folder = self.folder();

@@ -75,6 +75,8 @@ fn record(session: &ConfigSession, source: &Source, node: NodeId, settings: &Mir
         .optional("auto", settings.auto_s.unwrap_or(0), 0)
         .text("check", settings.check.as_ref())
         .optional("as-stored", settings.as_stored, false)
+        .optional("owners-by-name", settings.owners_by_name, false)
+        .optional("numeric-owners", settings.numeric_owners, false)
 }
 
 fn own_settings(session: &ConfigSession, source: &Source) -> Result<MirrorSettings, Failure> {
@@ -134,7 +136,9 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     let id = source.id;
     let old = own_settings(session, source)?;
     let as_stored = entry.has("as-stored").then_some(settings.as_stored);
-    let mut settings = SettingsChange { as_stored, ..change(settings) };
+    let owners_by_name = entry.has("owners-by-name").then_some(settings.owners_by_name);
+    let numeric_owners = entry.has("numeric-owners").then_some(settings.numeric_owners);
+    let mut settings = SettingsChange { as_stored, owners_by_name, numeric_owners, ..change(settings) };
     // An unchanged time needs no third voter now.
     settings.auto_s.take_if(|seconds| Some(*seconds) == old.auto_s);
     let own = source.mirrors.folders.get(&me).map_or(&source.path, |folder| &folder.path);
@@ -164,6 +168,8 @@ fn remove(session: &mut ConfigSession, record: &ConfigRecord) -> Result<(), Fail
         check: Some(String::new()),
         auto_s: Some(0),
         as_stored: Some(false),
+        owners_by_name: Some(false),
+        numeric_owners: Some(false),
     };
     watched(session.g, session.zone, |cx, watch| mirrors::set(cx, id, &initial, watch))
 }

@@ -20,6 +20,7 @@ use zoneward_model::sources::names::SourceName;
 use zoneward_model::sources::workloads::Workload;
 use zoneward_sectors::catalog::path_is_inside;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::tree::ancestors::ParentFolder;
 use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
@@ -272,6 +273,19 @@ impl ImageBrowser {
 
     /// The entry at the `rest` of an [`InnerPath`]. Links on the way are followed, within their file system.
     pub fn find(&mut self, path: &[u8]) -> Result<Option<ImageEntry>, ZoneError> {
+        Ok(self.way_to(path)?.pop())
+    }
+
+    /// The folders above an entry, without the image and its partitions, which have no stored modes.
+    pub fn folders_above(&mut self, path: &[u8]) -> Result<Vec<ParentFolder>, ZoneError> {
+        let mut way = self.way_to(path)?;
+        way.pop();
+        way.retain(|dir| dir.child.handle.is_some());
+        Ok(way.iter().map(|dir| ParentFolder { mode: dir.meta.mode, uid: dir.meta.uid, gid: dir.meta.gid }).collect())
+    }
+
+    /// An entry after the folders above it. Empty if there is no such entry.
+    fn way_to(&mut self, path: &[u8]) -> Result<Vec<ImageEntry>, ZoneError> {
         let reversed = |path: &[u8]| {
             Vec::from_iter(path.rsplit(|b| *b == b'/').filter(|name| !matches!(*name, [] | b".")).map(<[u8]>::to_vec))
         };
@@ -284,11 +298,11 @@ impl ImageBrowser {
                 continue;
             }
             let Some(dir) = way.last().filter(|dir| dir.meta.kind == EntryKind::Dir && links <= LINKS_MAX) else {
-                return Ok(None);
+                return Ok(Vec::new());
             };
             let child = self.names(dir)?.into_iter().find(|child| child.name == name);
             match child.map(|child| self.describe(child)).transpose()?.flatten() {
-                None => return Ok(None),
+                None => return Ok(Vec::new()),
                 Some(found) if found.meta.kind == EntryKind::Symlink && !left.is_empty() => {
                     way.retain(|dir| dir.child.handle.is_none() || !found.link.starts_with(b"/"));
                     left.extend(reversed(&found.link));
@@ -297,7 +311,7 @@ impl ImageBrowser {
                 Some(found) => way.push(found),
             }
         }
-        Ok(way.pop())
+        Ok(way)
     }
 
     pub fn read(&mut self, file: &ImageEntry, to: &mut dyn Write) -> Result<(), ZoneError> {

@@ -86,7 +86,11 @@ pub fn change(change: &mut StateChange<'_>, id: SourceId, request: &mirrors::Mir
             all.turn += 1;
             all.is_challenged = true;
         }
+        mirrors::MirrorChange::Verify { node, request } if me == live && *node != live => {
+            all.folders.get_mut(node).ok_or(NO_FOLDER)?.verify_request = Some(*request);
+        }
         mirrors::MirrorChange::Hold {}
+        | mirrors::MirrorChange::Verify { .. }
         | mirrors::MirrorChange::Started { .. }
         | mirrors::MirrorChange::Challenge {} => {
             return Err(UNFIT);
@@ -133,6 +137,7 @@ fn check_report(report: &MirrorReport) -> ApplyResult {
         return Err(Refusal::Range("the path"));
     }
     check_failure(report.failure.as_ref())?;
+    check_failure(report.owners.as_ref())?;
     check_failure(report.obstacle.as_ref())
 }
 
