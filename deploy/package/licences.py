@@ -51,13 +51,21 @@ def plain_licence(package: Package) -> str | None:
     return None if " AND " in expression else next((name for name in PLAIN if name in choices), None)
 
 
-def texts(package: Package) -> list[str]:
-    """The crate's notices, and its licences with those of the C code that it brings."""
+def licence_files(package: Package) -> list[Path]:
     top = Path(package["manifest_path"]).parent
-    files = sorted(top.glob("NOTICE*"))
+    below = top.rglob("*") if package["links"] else top.iterdir()
+    return sorted(path for path in below if path.is_file() and LICENCE.match(path.name))
+
+
+def texts(package: Package, packages: list[Package]) -> list[str]:
+    """The crate's notices, and its licences with those of the C code that it brings."""
+    files = sorted(Path(package["manifest_path"]).parent.glob("NOTICE*"))
     if not plain_licence(package) or package["links"]:
-        below = top.rglob("*") if package["links"] else top.iterdir()
-        own = sorted(path for path in below if path.is_file() and LICENCE.match(path.name))
+        own = licence_files(package)
+        # A repository may publish its licence with only one of its crates.
+        for other in packages:
+            if not own and package["repository"] and all(other[key] == package[key] for key in ("repository", "license")):
+                own = licence_files(other)
         if not own:
             sys.exit(f"{package['name']} is under {package['license']}, and has no file that says so")
         files += own
@@ -79,7 +87,7 @@ def content() -> str:
     for package in sorted(packages, key=lambda package: (package["name"], package["version"])):
         if licence := plain_licence(package):
             plain[licence].add(package["name"])
-        for text in texts(package):
+        for text in texts(package, packages):
             worded.setdefault(" ".join(text.split()), (text, set()))[1].add(package["name"])
     parts = [f"Under {licence}:\n\n{wrapped(names)}" for licence, names in sorted(plain.items())]
     parts += [f"{wrapped(names)}:\n\n{text}" for text, names in worded.values()]

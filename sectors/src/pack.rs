@@ -212,8 +212,9 @@ pub struct PackSettings {
     /// Whether a file's extents may fill several catalog parts. A recovery point's parts are read one by one.
     pub splits_entries: bool,
     pub forms: ProfileMode,
-    /// A full backup has no base, so any of its files may have replaced an earlier version.
-    pub is_full: bool,
+    /// Verifies the formats of new files too. A full backup has no base, so any of its files may have replaced an
+    /// earlier version. The files of a write-only source cannot be read again when a later version fails.
+    pub verifies_all: bool,
 }
 
 /// What the catalog records of the [form](ContentProfile) of each file that is read.
@@ -244,7 +245,7 @@ impl PackSettings {
             hashing: BlockHashMode::Kept,
             splits_entries: true,
             forms: ProfileMode::None,
-            is_full: false,
+            verifies_all: false,
         }
     }
 

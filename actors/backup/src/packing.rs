@@ -352,7 +352,8 @@ fn pack_group(
     let is_full = request.kind == CheckpointKind::Full && group.iter().any(|p| p.files_before > 0);
     // A full backup relies on no earlier one.
     let remote_index = if request.kind == CheckpointKind::Full { None } else { remote_index::open(zone, &placement) };
-    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, is_full, remote_index, ..live };
+    let verifies_all = is_full || placement.write_only;
+    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, verifies_all, remote_index, ..live };
     let index = chunk_index::open(zone, request.kind, &group, &far)?;
     let keys = zone.keys().clone();
     let table = zone.table().clone();

@@ -1,12 +1,13 @@
 //! Ransomware encrypts, empties or renames files over hours or weeks, so no single backup need have all of them intact.
 //! This module finds those *corrupted* files, and the newest good version of each.
 //!
-//! The packer notes the [profile](zoneward_sectors::ransomware::content_profile) of each file in its catalog, so no
-//! stored content is read here. [`in_changes`] is cheap, and checks each backup and recovery point. [`in_history`]
-//! reads all catalogs of a period. Alarms and the undo both rely on it, so it must not mistake a user's own work for
-//! corruption.
+//! The packer notes the [profile](zoneward_sectors::ransomware::content_profile) of each file in its catalog, so
+//! [stored content](StoredVersions) is rarely read here. [`in_changes`] is cheap, and checks each backup and recovery
+//! point. [`in_history`] reads all catalogs of a period. Alarms and the undo both rely on it, so it must not mistake a
+//! user's own work for corruption.
 
 mod classification;
+mod stored_versions;
 
 use std::collections::HashMap;
 
@@ -24,6 +25,7 @@ use zoneward_zone::util::log::{chain, dropped};
 
 pub use self::classification::{CorruptedFile, FileHarm, HistoryPoint, RansomwareDamage, may_be_corruption};
 use self::classification::{FILES_MIN, RansomwareInquiry};
+pub use self::stored_versions::StoredVersions;
 use crate::journal::changes::{TimelineSectors, of_catalog};
 
 /// The feature level from which catalogs have complete profiles.
@@ -134,23 +136,25 @@ pub fn in_changes(zone: &Zone, base: &[LayerId], changes: &[CatalogLine]) -> Res
         CatalogLine::Entry(entry) => Some(Ok(entry.clone())),
         CatalogLine::Gone(_) => None,
     });
-    let mut inquiry = RansomwareInquiry::new(&mut then.iter().cloned().map(Ok), &mut now).map_err(of_catalog)?;
+    let stored = StoredVersions::for_alarm(zone);
+    let mut inquiry =
+        RansomwareInquiry::new(&stored, &mut then.iter().cloned().map(Ok), &mut now).map_err(of_catalog)?;
     for entry in then {
         inquiry.see(HistoryPoint::default(), CatalogLine::Entry(entry));
     }
     Ok(inquiry.finish(HistoryPoint { backup: 1, moment_ms: None }))
 }
 
-/// The corruption in `now`, by some earlier backups of its source, oldest first, and by the `moments` after them.
+/// The corruption in `now`, by some earlier backups of its source, oldest first, and by the recovery points after them.
 pub fn in_history(
-    zone: &Zone,
+    stored: &StoredVersions<'_>,
     backups: &[StoredSource<'_>],
-    moments: Option<&TimelineSectors>,
     now: &mut dyn Iterator<Item = Result<Entry, CatalogError>>,
 ) -> Result<RansomwareDamage, ZoneError> {
     let Some((_, first)) = backups.first() else { return Ok(RansomwareDamage::default()) };
+    let zone = stored.zone;
     let mut then = zone.catalogs(&zone.opener()).entries(&first.layers)?;
-    let mut inquiry = RansomwareInquiry::new(&mut then, now).map_err(of_catalog)?;
+    let mut inquiry = RansomwareInquiry::new(stored, &mut then, now).map_err(of_catalog)?;
     let end = HistoryPoint { backup: backups.len(), moment_ms: None };
     if !inquiry.has_candidates() {
         return Ok(inquiry.finish(end));
@@ -163,7 +167,7 @@ pub fn in_history(
             Ok(()) => seen = &task.layers,
             Err(e) => doubts.push(chain(&e)),
         }
-        if let (Some(moments), Some(base)) = (moments, &task.base) {
+        if let (Some((_, moments)), Some(base)) = (stored.moments, &task.base) {
             for run in moments.timeline.runs(task.source).filter(|run| run.base.id == base.id) {
                 let mut see = |at_ms, line| inquiry.see(HistoryPoint { backup, moment_ms: Some(at_ms) }, line);
                 if let Err(e) = moments.each_line(zone, run, &mut see) {
@@ -180,7 +184,7 @@ pub fn in_history(
 /// Shows the inquiry the layers that a backup adds to those `seen` last, or its whole catalog if it builds on others.
 fn see_backup(
     zone: &Zone,
-    inquiry: &mut RansomwareInquiry,
+    inquiry: &mut RansomwareInquiry<'_>,
     at: HistoryPoint,
     layers: &[LayerId],
     seen: &[LayerId],

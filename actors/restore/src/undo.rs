@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use zoneward_backup::journal::changes::TimelineSectors;
-use zoneward_backup::ransomware;
+use zoneward_backup::ransomware::{self, StoredVersions};
 pub use zoneward_backup::ransomware::{CorruptedFile, FileHarm, RansomwareDamage};
 use zoneward_model::records::{Checkpoint, Source, State, TaskStats};
 use zoneward_model::retention::alarms::{AlarmVerdict, LastGood};
@@ -103,26 +103,29 @@ impl Undo {
         }
         let place = live_folder(&state, zone.node(), source);
         let is_live = place.is_some();
+        let stored = StoredVersions::for_undo(&zone).with_moments(source.id, &moments);
         let mut found = if is_live {
             let mut folder =
                 present::LiveFolder::scan(&zone, &admit(ReadingDevice::of(own), source)?, &newest.layers, stop)?;
-            let found = ransomware::in_history(&zone, &backups, Some(&moments), &mut folder);
+            let found = ransomware::in_history(&stored, &backups, &mut folder);
             folder.finish(found)?
         } else {
-            ransomware::in_history(&zone, &backups, Some(&moments), &mut present::stored(&zone, &moments, newest)?)?
+            ransomware::in_history(&stored, &backups, &mut present::stored(&zone, &moments, newest)?)?
         };
         let mut gone = Vec::new();
         let mut other_change = None;
         if let Some(alarm) = state.alarm_of(source.id)
             && alarm.is_of_corruption()
         {
-            earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
+            earlier::add_stored(&zone, &alarm, &backups, &stored, place.as_deref(), &mut found)?;
             gone = earlier::gone(&zone, &alarm, &backups, place.as_deref(), &mut found)?;
             match changed::beside_corruption(&zone, &alarm, &found) {
                 Ok(change) => other_change = change,
                 Err(e) => found.doubts.push(chain(&e)),
             }
         }
+        found.doubts.extend(stored.failure().cloned());
+        drop(stored);
         let doubtful = found.files.iter().filter(|file| file.is_doubtful).map(|file| file.good.path.clone());
         found.unjudged.extend(doubtful);
         place_content(&zone, source, &moments, &mut found)?;

@@ -48,6 +48,7 @@ mod restoring {
     pub(crate) mod owners;
     pub(crate) mod path_in_checkpoint;
     pub(crate) mod ransomware;
+    pub(crate) mod ransomware_evidence;
     pub(crate) mod recover;
     pub(crate) mod restore_reports;
     pub(crate) mod rollback;

@@ -250,7 +250,7 @@ impl Feed<'_> {
             Some((copy, copy_meta)) => (OpenedFile::new(copy, seen.file_key()), copy_meta),
             None => (live, meta),
         };
-        let has_changed = seen.had_base || self.shared.settings.is_full;
+        let has_changed = seen.had_base || self.shared.settings.verifies_all;
         let form = ProfileReader::of_file(judged_name(&self.task.prefix, &seen.path), &file, meta.size, has_changed)?;
         // Spans beyond the tar's map are found later.
         let spans_max = SPARSE_MAP_MAX + 1;

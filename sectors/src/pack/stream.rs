@@ -99,7 +99,7 @@ pub(super) fn feed(
             continue;
         }
         if origin == StreamOrigin::File {
-            let has_changed = fallback.lost.is_none() || shared.settings.is_full;
+            let has_changed = fallback.lost.is_none() || shared.settings.verifies_all;
             let begin = || ProfileReader::new(path, &buf[..used], at_end, has_changed);
             form.get_or_insert_with(begin).add(at, &buf[..cut]);
         }

@@ -464,7 +464,7 @@ impl PackWorker<'_> {
         let size = tar.len() - body;
         let name = judged_name(&self.task.prefix, &entry.path);
         let settings = self.shared.settings;
-        entry.form = settings.form(name, || ContentProfile::of(name, &tar[body..], had_base || settings.is_full));
+        entry.form = settings.form(name, || ContentProfile::of(name, &tar[body..], had_base || settings.verifies_all));
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);
             let known = self.shared.known(&fingerprint, size);

@@ -9,6 +9,7 @@ pub(crate) mod profile;
 mod signature;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unpack;
 mod verify;
 
 use std::fs::File;
@@ -17,7 +18,9 @@ use std::io;
 use self::names::ExpectedContent;
 pub use self::names::{has_known_ending, is_named_in_place, judged_name};
 pub(crate) use self::names::{is_named_document, is_named_finished};
-use self::profile::{Profile, Sampler};
+use self::profile::{DENSE_LEVEL, Profile, SAMPLE_LEN, Sampler, level_of};
+pub use self::verify::LEN_MAX as VERIFIED_LEN_MAX;
+pub(crate) use self::verify::is_possible as has_verifier;
 use crate::fsx::read_full_at;
 
 /// The bytes at the start of a file by which its kind is recognised.
@@ -41,11 +44,11 @@ pub enum ContentKind {
     Text = 3,
     /// Text that begins with base64, or has some further on in its head.
     Base64 = 4,
-    /// It has the signature of a known format.
+    /// It has the signature of a known format, or its beginning decompresses.
     Known = 5,
     /// A database or disk image, which programs change in place.
     Container = 6,
-    /// The checksums or the structure of the entire file are correct.
+    /// The checksums or the structure of the entire file are correct, or all of it decompresses.
     Verified = 7,
     /// It begins like a known format, but its checksums or its structure are wrong.
     Broken = 8,
@@ -82,6 +85,13 @@ impl ContentProfile {
     /// Describes a file of `size` bytes of which only the beginning was read.
     pub fn of_beginning(name: &[u8], beginning: &[u8], size: u64) -> Self {
         let mut reader = ProfileReader::new(name, beginning, beginning.len() as u64 == size, false);
+        reader.add(0, beginning);
+        reader.finish(beginning.len() as u64)
+    }
+
+    /// Describes and verifies a file of `size` bytes, by at most its first [`VERIFIED_LEN_MAX`].
+    pub(crate) fn verified(name: &[u8], beginning: &[u8], size: u64) -> Self {
+        let mut reader = ProfileReader::new(name, beginning, beginning.len() as u64 == size, true);
         reader.add(0, beginning);
         reader.finish(beginning.len() as u64)
     }
@@ -158,6 +168,13 @@ impl ProfileReader {
         let mut kind = signature::kind_of(name, head);
         if needs_verifying(name, head, has_changed) {
             kind = verify::verify(beginning, is_whole).unwrap_or(kind);
+        } else if may_be_compressed(name, head, kind, has_changed) {
+            kind = match unpack::without_signature(beginning, is_whole) {
+                Some(ContentKind::Sound) if names::promised(name) != Some(ExpectedContent::Noise) => kind,
+                found => found.unwrap_or(kind),
+            };
+        } else if is_whole && beginning.len() <= verify::LEN_MAX && may_be_encoded(name, head) {
+            kind = unpack::base64(beginning).unwrap_or(kind);
         }
         let is_short_text = is_whole && (beginning.len() as u64) < PROFILED_TEXT_MIN && kind == ContentKind::Text;
         let profile = Profile::of_head(head);
@@ -174,8 +191,13 @@ impl ProfileReader {
             Ok(bytes)
         };
         let mut beginning = read(HEAD_LEN)?;
-        if needs_verifying(name, &beginning, has_changed) {
+        let fits = size <= verify::LEN_MAX as u64;
+        if needs_verifying(name, &beginning, has_changed) || (fits && may_be_encoded(name, &beginning)) {
             beginning = read(verify::LEN_MAX)?;
+        } else if may_be_compressed(name, &beginning, signature::kind_of(name, &beginning), has_changed)
+            && unpack::without_signature(&beginning, false).is_some()
+        {
+            beginning = read(if fits { verify::LEN_MAX } else { unpack::PROBE_LEN })?;
         }
         Ok(Self::new(name, &beginning, beginning.len() as u64 == size, has_changed))
     }
@@ -208,4 +230,24 @@ impl ProfileReader {
 
 fn needs_verifying(name: &[u8], head: &[u8], has_changed: bool) -> bool {
     verify::is_possible(head) && (has_changed || names::has_added_ending(name))
+}
+
+/// Whether a file without a signature could be taken for an encrypted one. That holds for new files too, because a
+/// compressor gives its output a new name.
+fn may_be_compressed(name: &[u8], head: &[u8], kind: ContentKind, has_changed: bool) -> bool {
+    match kind {
+        ContentKind::Garbled | ContentKind::Unclear => true,
+        ContentKind::Sound if names::is_git_object(name) => false,
+        ContentKind::Sound => {
+            has_changed
+                || names::promised(name) == Some(ExpectedContent::Noise)
+                || names::has_added_ending(name)
+                || level_of(&head[head.len().saturating_sub(SAMPLE_LEN)..]) >= DENSE_LEVEL
+        }
+        _ => false,
+    }
+}
+
+fn may_be_encoded(name: &[u8], head: &[u8]) -> bool {
+    names::has_added_ending(name) && Profile::of_head(head).base64 > 1
 }

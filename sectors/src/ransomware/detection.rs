@@ -3,6 +3,9 @@
 //! Encryption in place keeps the length of a file, apart from a short trailer. It leaves each section as it was, or
 //! makes it more random. A program that knows the format changes headers and moves content, so some sections change
 //! without becoming more random.
+//!
+//! A file that passes its verifier is sound. One that fails it is damaged only if its former version has passed. A new
+//! extension settles a doubt about the content, but is no evidence by itself.
 
 mod sections;
 #[cfg(test)]
@@ -15,7 +18,9 @@ use crate::ransomware::content_profile::ContentKind::{
     Base64, Broken, Container, Encrypted, Garbled, Known, Placeholder, Sound, Text, Unclear, Unknown, Verified,
 };
 use crate::ransomware::content_profile::names::ExpectedContent;
-use crate::ransomware::content_profile::profile::{NOISE_LEVEL, Profile, Section, TEXT_LEVEL};
+use crate::ransomware::content_profile::profile::{
+    DENSE_LEVEL, NOISE_LEVEL, Profile, SAMPLE_LEN, Section, TEXT_LEVEL, section_bounds,
+};
 
 /// In a larger file, one or two sections with new noise may be ordinary content.
 const LARGE_LEN: u64 = 1 << 20;
@@ -32,17 +37,88 @@ pub enum Verdict {
 
 /// Judges the version that has replaced `former`. `is_renamed`: it also got a new extension, which settles a doubt.
 pub fn compare(former: &FileVersion, now: &FileVersion, is_renamed: bool) -> Verdict {
-    if former.size == 0 || now.is_same_as(former) {
+    if former.size == 0 || now.form.kind == Verified || now.is_same_as(former) {
         return Verdict::Ordinary;
     }
+    let has_foreign_ending = is_renamed && may_be_ransom_ending(former, now);
+    let settle =
+        |verdict: Verdict| if verdict == Verdict::Unsure && has_foreign_ending { Verdict::Damaged } else { verdict };
+    let profile = now.profile().unwrap_or_default();
+    let mut verdict = settle(by_kinds(former, now, &profile, has_foreign_ending));
+    // The samples of a short file are too short to show noise.
+    if (is_renamed || now.size >= 2 * SAMPLE_LEN as u64) && may_be_other_format(former, now, &profile) {
+        verdict = verdict.min(Verdict::Unsure);
+    }
+    if now.form.kind == Broken {
+        verdict = verdict.max(Verdict::Unsure);
+    }
+    verdict.max(settle(by_base64(former, now, &profile)))
+}
+
+/// Judges a file that has replaced `former` under a new extension. [`Verdict::Unsure`] means that it is damaged if that
+/// extension is an attack's.
+pub fn compare_renamed(former: &FileVersion, now: &FileVersion) -> Verdict {
+    if now.is_same_as(former) || (former.is_text() && now.is_misnamed_text()) {
+        return Verdict::Ordinary;
+    }
+    let has_size_of_cipher = now.size == former.size || (now.has_size_of(former) && now.size.is_multiple_of(16));
+    match now.form.kind {
+        // Noise that does not decompress needs no comparison: only encryption leaves that.
+        Garbled => Verdict::Damaged,
+        Unclear if has_size_of_cipher => Verdict::Damaged,
+        Unclear => Verdict::Unsure,
+        _ => match compare(former, now, true) {
+            Verdict::Unsure if !may_be_ransom_ending(former, now) => Verdict::Ordinary,
+            verdict => verdict,
+        },
+    }
+}
+
+/// Whether a verdict rests on something that the catalog does not say about `former`, and its content does.
+pub fn needs_former_content(former: &FileVersion, now: &FileVersion, is_renamed: bool, verdict: Verdict) -> bool {
+    if verdict == Verdict::Damaged {
+        // Only its name says that it was sound.
+        let is_guessed = former.form.kind == Unknown
+            || (former.form.kind == Sound && former.promise == Some(ExpectedContent::Noise) && now.looks_odd());
+        return is_guessed && !is_renamed;
+    }
+    let may_pass = matches!(former.form.kind, Known | Container | Sound | Text | Base64 | Unknown)
+        && (!former.form.is_complete() || now.may_have_format_of(former));
+    now.form.kind == Broken && may_pass && !now.is_same_as(former) && (is_renamed || now.has_size_of(former))
+}
+
+fn may_be_ransom_ending(former: &FileVersion, now: &FileVersion) -> bool {
     // An editor's backup copy has a longer name too, but it is older than the file.
     let is_older = now.mtime.secs.saturating_add(2) < former.mtime.secs;
     // A converter adds the extension of its format.
-    let is_renamed = is_renamed && !is_older && now.promise.is_none();
-    let profile = now.profile().unwrap_or_default();
-    match by_base64(former, now, &profile).max(by_kinds(former, now, &profile, is_renamed)) {
-        Verdict::Unsure if is_renamed => Verdict::Damaged,
-        verdict => verdict,
+    !is_older && now.promise.is_none()
+}
+
+/// Whether it fails a verifier that its former version has passed.
+fn is_newly_broken(former: &FileVersion, now: &FileVersion) -> bool {
+    now.form.kind == Broken && former.has_passed && now.may_have_format_of(former)
+}
+
+/// Whether a program may have converted the file into a format that no verifier knows. It has another header and
+/// another size then, and less noise than a cipher leaves.
+fn may_be_other_format(former: &FileVersion, now: &FileVersion, profile: &Profile) -> bool {
+    if now.size == former.size || is_newly_broken(former, now) {
+        return false;
+    }
+    let has_size = now.has_size_of(former);
+    let level_max = profile.sections.iter().map(|section| section.level()).max().unwrap_or(0);
+    // Short text has no profile, so a header of letters may be taken for its beginning.
+    let keeps_head = now.begins_like(former) && (has_size || former.profile().is_some());
+    match now.form.kind {
+        Known | Container | Broken if former.is_text() => !has_size || level_max < NOISE_LEVEL,
+        Sound if keeps_head => false,
+        Sound if has_size => level_max < DENSE_LEVEL,
+        Sound => {
+            let sections = profile.sections.iter().zip(section_bounds());
+            let noisy = sections.filter(|(section, _)| section.begins_with_noise());
+            noisy.map(|(_, (start, end))| end.min(now.size).saturating_sub(start)).sum::<u64>() < now.size / 3
+        }
+        _ => false,
     }
 }
 
@@ -109,7 +185,7 @@ fn by_kinds(former: &FileVersion, now: &FileVersion, profile: &Profile, is_renam
             _ if is_noise_now && former.profile().is_some_and(|then| is_body(&then, |it| !is_noise(it))) => {
                 Verdict::Unsure
             }
-            _ if now.form.kind == Broken && former.form.kind != Broken => Verdict::Unsure,
+            _ if is_newly_broken(former, now) => Verdict::Unsure,
             _ => Verdict::Ordinary,
         },
     }
@@ -126,8 +202,8 @@ fn by_profiles(former: &FileVersion, now: &FileVersion, profile: &Profile, is_re
         Some(then) => SectionChanges::between((then, former.size), (profile, now.size)),
         None => SectionChanges::default(),
     };
-    let is_newly_broken = now.form.kind == Broken && former.form.kind != Broken;
-    // A former version that was not verified may have been broken too, and may only have got a tag or a note.
+    let is_newly_broken = is_newly_broken(former, now);
+    // If the verifier could not check all of the former version, an edit may only have moved an old fault into view.
     let is_only_edited = change.changed() == change.edited && (change.edited > 0 || now.size > former.size);
     let is_overwritten = then.is_none() || (!is_only_edited && change.edited <= 1 + change.randomised / 4);
     if is_newly_broken && (former.form.kind == Verified || is_overwritten) {

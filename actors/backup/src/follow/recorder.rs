@@ -197,6 +197,7 @@ impl MomentRecorder {
             blocks,
             hashing: BlockHashMode::Borrowed,
             splits_entries: false,
+            verifies_all: zone.state().sources.get(&self.source).is_some_and(|source| source.write_only),
             ..PackSettings::of_live(1, 1, now_ms(), forms)
         };
         let keys = zone.keys();

@@ -19,7 +19,7 @@ use super::SourceReport;
 use super::mass_change::by_content;
 use crate::journal::changes::{TimelineSectors, of_catalog};
 use crate::journal::timeline::Timeline;
-use crate::ransomware::{self, HistoryPoint, RansomwareDamage};
+use crate::ransomware::{self, HistoryPoint, RansomwareDamage, StoredVersions};
 
 /// Ransomware damage adds up over this time. The usual grace period is as long, so the backup before it can still be
 /// undeleted.
@@ -204,7 +204,7 @@ fn since_last_backup(
             return ransomware::in_changes(zone, &last_task.layers, &changes.map_err(of_catalog)?);
         }
     }
-    ransomware::in_history(zone, &[last], None, &mut catalogs.entries(layers)?)
+    ransomware::in_history(&StoredVersions::for_alarm(zone), &[last], &mut catalogs.entries(layers)?)
 }
 
 /// Judges a new catalog by all backups and recovery points from `first_seq` on.
@@ -223,7 +223,11 @@ fn search(
     if source.continuous && !zone.is_offline() {
         moments = Some(TimelineSectors::new(zone, Timeline::with_marks(zone, &[])));
     }
-    let found = ransomware::in_history(zone, &backups, moments.as_ref(), &mut catalogs.entries(layers)?)?;
+    let mut stored = StoredVersions::for_alarm(zone);
+    if let Some(moments) = &moments {
+        stored = stored.with_moments(source.id, moments);
+    }
+    let found = ransomware::in_history(&stored, &backups, &mut catalogs.entries(layers)?)?;
     let files = found.evidence().count() as u64;
     let Some(first) = found.evidence().map(|file| file.corrupted_at).min() else { return Ok(None) };
     if files < ransomware::alarm_threshold(stored_files) {
@@ -234,7 +238,7 @@ fn search(
         Some(ms) => HistoryPoint { backup: first.backup, moment_ms: ms.checked_sub(1) },
         None => HistoryPoint { backup: first.backup.saturating_sub(1), moment_ms: None },
     };
-    let covered = moments.map(|moments| moments.timeline.covered(source.id)).unwrap_or_default();
+    let covered = moments.as_ref().map(|moments| moments.timeline.covered(source.id)).unwrap_or_default();
     Ok(Some(AlarmFinding::Suspect {
         evidence: AlarmEvidence { cause: AlarmCause::Ruined, files, of: stored_files.max(files) },
         good: backups.get(good.backup).map(|(c, _)| c.id),

@@ -1,4 +1,4 @@
-//! Distinguishes corrupted files from a user's own work, by catalog lines alone.
+//! Distinguishes corrupted files from a user's own work, by their catalog lines.
 //!
 //! A file that looks random proves nothing, because many always do. It is corrupted only in [comparison](compare) with
 //! the file that it replaced: under the same name, under a new extension, or in the same folder with about the same
@@ -17,7 +17,7 @@ use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::extract::{KEPT_PREFIX, UNDER_WAY};
 use zoneward_sectors::ransomware::content_profile::{ContentKind, has_known_ending};
-use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare};
+use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare, compare_renamed, needs_former_content};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 
 /// Fewer corrupted files raise no alarm. A user may empty or encrypt that few manually.
@@ -42,6 +42,12 @@ impl HistoryPoint {
     fn shown_by(self) -> usize {
         if self.moment_ms.is_some() { self.backup + 1 } else { self.backup }
     }
+}
+
+/// Describes a stored version by its content.
+pub(super) trait VersionReader {
+    /// `None` if it cannot be read now.
+    fn read(&self, entry: &Entry, at: HistoryPoint) -> Option<FileVersion>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -77,6 +83,8 @@ pub struct RansomwareDamage {
     pub without_backup: Vec<Vec<u8>>,
     /// The paths and sizes of the other new files that look random.
     pub unrelated: Vec<(Vec<u8>, u64)>,
+    /// Files that an earlier release took for corrupted, and whose content shows that they are not.
+    pub cleared: HashSet<Vec<u8>>,
     /// The folders above the corrupted files, and perhaps others.
     pub folders: HashMap<Vec<u8>, Entry>,
     /// There were too many candidates, and only the first ones are judged.
@@ -172,19 +180,40 @@ struct PreviousVersion {
 
 impl PreviousVersion {
     /// The verdict on the version that follows the newest one.
-    fn judge(&self, next: &FileVersion) -> Verdict {
+    fn judge(&self, next: &FileVersion, stored: &dyn VersionReader) -> Verdict {
         if next.is_same_as(&self.newest) {
             return self.verdict;
         }
-        match compare(&self.version, next, false) {
+        match self.compare(next, false, stored) {
             Verdict::Unsure => self.verdict.max(Verdict::Unsure),
             verdict => verdict,
         }
     }
+
+    /// The verdict on a file that has replaced this version. Reads this version if its catalog line says too little.
+    fn compare(&self, now: &FileVersion, is_renamed: bool, stored: &dyn VersionReader) -> Verdict {
+        let verdict = verdict_on(&self.version, now, is_renamed);
+        if needs_former_content(&self.version, now, is_renamed, verdict)
+            && let Some(former) = stored.read(&self.entry, self.stored_at)
+        {
+            return verdict_on(&former, now, is_renamed);
+        }
+        verdict
+    }
 }
 
-#[derive(Default)]
-pub(super) struct RansomwareInquiry {
+fn verdict_on(former: &FileVersion, now: &FileVersion, is_renamed: bool) -> Verdict {
+    if is_renamed { compare_renamed(former, now) } else { compare(former, now, false) }
+}
+
+/// The paths from which `path` may have come by lengthening its file name, longest first.
+fn shorter_paths(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let name_start = path.len() - split(path).1.len();
+    (name_start + 1..path.len()).rev().filter(|end| !path[*end].is_ascii_alphanumeric()).map(|end| &path[..end])
+}
+
+pub(super) struct RansomwareInquiry<'a> {
+    stored: &'a dyn VersionReader,
     ruin: RansomwareDamage,
     candidates: BTreeMap<Vec<u8>, Candidate>,
     /// Their memory, in units of a new file.
@@ -198,13 +227,23 @@ pub(super) struct RansomwareInquiry {
     missing: HashMap<u64, FileVersion>,
 }
 
-impl RansomwareInquiry {
+impl<'a> RansomwareInquiry<'a> {
     /// Notes the candidates of `now` that differ from `then`. Both are in path order.
     pub fn new(
+        stored: &'a dyn VersionReader,
         then: &mut dyn Iterator<Item = Result<Entry, CatalogError>>,
         now: &mut dyn Iterator<Item = Result<Entry, CatalogError>>,
     ) -> Result<Self, CatalogError> {
-        let mut inquiry = Self::default();
+        let mut inquiry = Self {
+            stored,
+            ruin: RansomwareDamage::default(),
+            candidates: BTreeMap::new(),
+            weight: 0,
+            folders: HashSet::new(),
+            links: Vec::new(),
+            earlier: BTreeMap::new(),
+            missing: HashMap::new(),
+        };
         let mut next = then.next().transpose()?;
         for entry in now {
             let entry = entry?;
@@ -272,14 +311,46 @@ impl RansomwareInquiry {
         }
     }
 
-    fn see_file(&mut self, at: HistoryPoint, entry: Entry) {
-        let candidate = self.candidates.get_mut(&entry.path);
-        if entry.meta.mode == UNDER_WAY || (candidate.is_none() && self.ruin.is_present(&entry.path)) {
+    /// The right description of a stored version, if an earlier release has recorded one that makes it look damaged.
+    fn corrected(&self, at: HistoryPoint, entry: &Entry, recorded: &FileVersion) -> Option<FileVersion> {
+        let paths = std::iter::once(&entry.path[..]).chain(shorter_paths(&entry.path));
+        let is_suspect = paths.filter_map(|path| self.earlier.get(path)).any(|earlier| {
+            let is_renamed = earlier.entry.path != entry.path;
+            let is_replaced = !is_renamed || !self.ruin.is_present(&earlier.entry.path);
+            is_replaced
+                && recorded.may_be_misdescribed(&earlier.version)
+                && verdict_on(&earlier.version, recorded, is_renamed) != Verdict::Ordinary
+        });
+        if !is_suspect {
+            return None;
+        }
+        let read = self.stored.read(entry, at)?;
+        let is_better = match recorded.form.kind {
+            ContentKind::Broken => read.form.kind != ContentKind::Broken,
+            _ => matches!(read.form.kind, ContentKind::Verified | ContentKind::Known),
+        };
+        is_better.then_some(read)
+    }
+
+    fn see_file(&mut self, at: HistoryPoint, mut entry: Entry) {
+        if entry.meta.mode == UNDER_WAY
+            || (!self.candidates.contains_key(&entry.path) && self.ruin.is_present(&entry.path))
+        {
             return;
         }
-        let version = FileVersion::of(&entry);
+        let mut version = FileVersion::of(&entry);
+        if let Some(corrected) = self.corrected(at, &entry, &version) {
+            if let Some(candidate) = self.candidates.get_mut(&entry.path)
+                && candidate.version.is_same_as(&version)
+            {
+                candidate.version.form = corrected.form.clone();
+                self.ruin.cleared.insert(entry.path.clone());
+            }
+            entry.form = corrected.form.clone();
+            version = corrected;
+        }
         let (folder, name) = split(&entry.path);
-        if let Some(candidate) = candidate {
+        if let Some(candidate) = self.candidates.get_mut(&entry.path) {
             candidate.first_seen.get_or_insert(at);
             let has_no_past = version.size == 0 || version.is_same_as(&candidate.version);
             if has_no_past && !self.earlier.contains_key(&entry.path) {
@@ -299,7 +370,7 @@ impl RansomwareInquiry {
             }
             earlier.last_seen = at;
             earlier.gone = None;
-            verdict = earlier.judge(&version);
+            verdict = earlier.judge(&version, self.stored);
             // A file that changed while it was read may be half encrypted.
             let is_doubtful =
                 entry.unsteady || (entry.looks_odd() && (verdict != Verdict::Ordinary || version.size == 0));

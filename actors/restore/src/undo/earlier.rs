@@ -7,8 +7,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
-use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
-use zoneward_backup::ransomware::{self, CorruptedFile, RansomwareDamage, StoredSource};
+use zoneward_backup::journal::changes::of_catalog;
+use zoneward_backup::ransomware::{self, CorruptedFile, RansomwareDamage, StoredSource, StoredVersions};
 use zoneward_model::retention::alarms::Alarm;
 use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::Zone;
@@ -23,7 +23,7 @@ pub(super) fn add_stored(
     zone: &Zone,
     alarm: &Alarm,
     backups: &[StoredSource<'_>],
-    moments: &TimelineSectors,
+    versions: &StoredVersions<'_>,
     folder: Option<&Path>,
     found: &mut RansomwareDamage,
 ) -> Result<(), ZoneError> {
@@ -41,9 +41,10 @@ pub(super) fn add_stored(
     }
     for stretch in stretches.into_iter().rev() {
         let mut then = zone.catalogs(&zone.opener()).entries(&backups[stretch.end].1.layers)?;
-        let stored = ransomware::in_history(zone, &backups[stretch.clone()], Some(moments), &mut then)?;
+        let stored = ransomware::in_history(versions, &backups[stretch.clone()], &mut then)?;
         for mut file in stored.files {
-            if file.good.looks_odd() || known.contains(&file.good.path) {
+            let is_cleared = file.remains.as_ref().is_some_and(|remains| found.cleared.contains(remains));
+            if is_cleared || file.good.looks_odd() || known.contains(&file.good.path) {
                 continue;
             }
             // Leftovers count only if they still exist, under a name of their own.

@@ -10,6 +10,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub(crate) const SAMPLE_LEN: usize = 128;
 /// A level is a quarter of the number of different bytes in a sample. Noise has 101, with a standard deviation of 4.
 pub(crate) const NOISE_LEVEL: u8 = 22;
+/// Compressed data and weak ciphers reach this level. Tables of numbers and other encodings of text do not.
+pub(crate) const DENSE_LEVEL: u8 = 16;
 /// The level of all text, which is not counted.
 pub(crate) const TEXT_LEVEL: u8 = 11;
 /// The first code of a section that begins with noise. The others are a level and a hash of three bits.

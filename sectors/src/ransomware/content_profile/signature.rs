@@ -25,8 +25,10 @@ const ENCRYPTED: [&[u8]; 5] = [
     // KeePass
     b"\x03\xd9\xa2\x9a\x67\xfb\x4b\xb5",
 ];
-/// Formats that the library does not know: UTF-16, AppleDouble, Git's packs, and Firefox's LZ4.
-const OTHERS: [&[u8]; 5] = [b"\xff\xfe", b"\xfe\xff", b"\0\x05\x16\x07", b"PACK\0", b"mozLz4"];
+/// Formats that the library does not know: UTF-16, AppleDouble, Git's packs, Firefox's LZ4, the first format of LZ4,
+/// and zstd that begins with a skippable frame.
+const OTHERS: [&[u8]; 7] =
+    [b"\xff\xfe", b"\xfe\xff", b"\0\x05\x16\x07", b"PACK\0", b"mozLz4", b"\x02\x21\x4c\x18", b"\x50\x2a\x4d\x18"];
 
 pub(super) fn begins_as_text(head: &[u8]) -> bool {
     !has_control(&head[..head.len().min(TEXT_LEN)])
@@ -55,7 +57,7 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
         return if needs_signature && !has_text_format(head) { ContentKind::Garbled } else { ContentKind::Text };
     }
     let is_frequent_format = verify::has_long_signature(head) || head.starts_with(b"\x7fELF");
-    if is_frequent_format {
+    if is_frequent_format || is_unix_compress(head) {
         return ContentKind::Known;
     }
     let looks_random = is_noise(&head[..head.len().min(WINDOW_LEN)]);
@@ -80,7 +82,7 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
     if is_recognised && needs_signature && level_of(&head[..head.len().min(SAMPLE_LEN)]) < NOISE_LEVEL {
         return ContentKind::Known;
     }
-    if (is_recognised && fits_name) || is_git_object || promised == Some(ExpectedContent::Noise) {
+    if (is_recognised && fits_name) || is_git_object {
         return ContentKind::Sound;
     }
     // Some ransomware begins with a header of its own.
@@ -110,6 +112,17 @@ fn is_noise(window: &[u8]) -> bool {
     }
     let squares: usize = counts.iter().map(|count| usize::from(*count).pow(2)).sum();
     256 * squares / window.len() <= NOISE_CHI2_MAX + window.len()
+}
+
+/// `compress` has a signature of two bytes. Its first codes have nine bits, and each names a byte or an entry that the
+/// codes before it have made.
+fn is_unix_compress(head: &[u8]) -> bool {
+    let [0x1f, 0x9d, 0x89..=0x90, codes @ ..] = head else { return false };
+    (0..(codes.len() * 8 / 9).min(255)).all(|n| {
+        let at = 9 * n / 8;
+        let code = u16::from_le_bytes([codes[at], codes[at + 1]]) >> (9 * n % 8) & 0x1ff;
+        usize::from(code) <= 256 + n
+    })
 }
 
 /// OpenPGP has no signature. A message begins with a session key, and another one or the data follows (RFC 9580, 4.2).

@@ -1,4 +1,4 @@
-use std::io::{Cursor, Write};
+use std::io::{Cursor, Read, Write};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -36,6 +36,25 @@ pub(crate) fn zip(content: &[u8]) -> Vec<u8> {
     archive.finish().unwrap().into_inner()
 }
 
+fn read_all(mut encoder: impl Read) -> Vec<u8> {
+    let mut all = Vec::new();
+    encoder.read_to_end(&mut all).unwrap();
+    all
+}
+
+pub(crate) fn zlib(content: &[u8]) -> Vec<u8> {
+    read_all(flate2::read::ZlibEncoder::new(content, Compression::fast()))
+}
+
+pub(crate) fn deflate(content: &[u8]) -> Vec<u8> {
+    read_all(flate2::read::DeflateEncoder::new(content, Compression::fast()))
+}
+
+/// The output of `seq 60 | brotli`.
+const BROTLI: &[u8] =
+    b"\x1f\xaa\0\xe8\x8d\x94\xacs\x8b\xdc`\xec\xfb\x96\x94\x11\n\xa5\tp\xd1\x92D\xb1T\xae\xd4\xd4\xd6\xd5\x17\
+    \x1a\0!\x18\xc1`qx6AR4\xc3\xe1\xf2\xf8jA\x94dE\xa3\xd5\xe9\xdd\x86i\xd9\x8e\xc7\xeb\xf3\xa7\x830\x8a\x93L6\x17\xd3";
+
 /// It has the markers of a JPEG file, and image data in which no 0xff occurs.
 pub(crate) fn jpeg(seed: u32, len: usize) -> Vec<u8> {
     let image = Vec::from_iter(noise(seed, len).into_iter().map(|byte| byte.min(0xfe)));
@@ -68,7 +87,9 @@ fn the_kind_follows_from_the_name_and_the_head() {
         ("a.doc", after(&[0; 40]), Garbled),
         ("a.txt.locked", b"U2FsdGVkX19k+Qz/7LmWpaB3".repeat(9), Base64),
         ("a.txt.old", b"100\n101\n".repeat(99), Text),
-        ("a.js.br", after(b""), Sound),
+        ("a.js.br", after(b""), Garbled),
+        ("a.Z", b"\x1f\x9d\x901\x14\xc8P0C\x01\r\x055\x14\xd8PpC\x01".to_vec(), Known),
+        ("a.x", after(b"\x1f\x9d\x90"), Garbled),
         ("a.txt", vec![0; 900], Garbled),
         ("a.txt", b"\xc7\xd7\xb0\xae\xb5\xc4".repeat(40), Text),
         ("a.txt", utf16, Known),
@@ -147,6 +168,71 @@ fn pdf_and_mp3_files_are_verified_only_without_noise() {
         for at in (20..good.len() - 1500).step_by(300) {
             let damaged = [&good[..at], &noise(4, 1500), &good[at + 1500..]].concat();
             assert_ne!(verify::verify(&damaged, true), Some(ContentKind::Verified), "{at}");
+        }
+    }
+}
+
+#[test]
+fn what_decompresses_is_sound_under_any_name_and_with_padding() {
+    use ContentKind::*;
+    let text = prose(1, 30_000);
+    let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
+    lz4.write_all(&text).unwrap();
+    let bzip2 = read_all(bzip2::read::BzEncoder::new(&text[..], bzip2::Compression::fast()));
+    for (format, good, kind) in [
+        ("gzip", gzip(&text), Verified),
+        ("two members of gzip", [gzip(&text), gzip(b"more")].concat(), Verified),
+        ("zip", zip(&text), Verified),
+        ("bzip2", bzip2, Verified),
+        ("zstd", zstd::encode_all(&text[..], 3).unwrap(), Verified),
+        ("lz4", lz4.finish().unwrap(), Verified),
+        ("zlib", zlib(&text), Verified),
+        ("brotli", BROTLI.to_vec(), Verified),
+        ("deflate", deflate(&text), Known),
+    ] {
+        for name in ["a.txt.x", "a.txt", "a"] {
+            for padding in [0, 1, 512, 70_000] {
+                let padded = [good.clone(), vec![0; padding]].concat();
+                assert_eq!(
+                    ContentProfile::of(name.as_bytes(), &padded, true).kind,
+                    kind,
+                    "{format}, {name}, {padding}"
+                );
+            }
+        }
+        let mut damaged = good.clone();
+        damaged[good.len() / 3..][..32].copy_from_slice(&noise(2, 32));
+        assert_ne!(ContentProfile::of(b"a.txt.x", &damaged, true).kind, Verified, "{format}");
+    }
+}
+
+#[test]
+fn data_after_the_end_of_a_format_is_no_fault() {
+    let pdf = [&b"%PDF-1.7\nstream\n"[..], &zlib(&prose(1, 9000)), b"\nendstream\nstartxref\n120\n%%EOF\n"].concat();
+    for good in [gzip(&prose(1, 9000)), zip(&prose(1, 9000)), jpeg(1, 9000), pdf] {
+        for trailer in [vec![0; 12_000], prose(2, 12_000), noise(3, 300), noise(4, 12_000)] {
+            let found = verify::verify(&[&good[..], &trailer].concat(), true);
+            assert_ne!(found, Some(ContentKind::Broken), "{:?}, {:?}", &good[..4], &trailer[..4]);
+        }
+    }
+    let linearised = [b"%PDF-1.7\nstartxref\n0\n%%EOF\n", &noise(1, 12_000)[..]].concat();
+    assert_eq!(verify::verify(&linearised, true), Some(ContentKind::Broken));
+}
+
+#[test]
+fn a_file_that_is_too_large_to_verify_is_known_by_its_beginning() {
+    let large = zlib(&prose(1, 3_000_000));
+    assert!(large.len() > unpack::PROBE_LEN);
+    assert_eq!(ContentProfile::of_beginning(b"a.x", &large[..large.len() - 9], u64::MAX).kind, ContentKind::Known);
+}
+
+#[test]
+fn noise_does_not_decompress() {
+    for seed in 0..60_000 {
+        let content = noise(seed, [24, 60, 200, 700, 5000, 70_000][seed as usize % 6]);
+        for is_whole in [true, false] {
+            let found = unpack::without_signature(&content, is_whole);
+            assert!(matches!(found, None | Some(ContentKind::Sound)), "{seed}, {is_whole}: {found:?}");
         }
     }
 }

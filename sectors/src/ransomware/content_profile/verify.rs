@@ -2,33 +2,39 @@
 //! structure of the most common formats can.
 //!
 //! A file that only ends early may still be written. It counts as broken only if its format cannot tell that from
-//! damage.
+//! damage. Padding and other data after the end of a format are no damage.
 
-use std::io::{self, Cursor, ErrorKind, Read};
+use std::io::{self, Cursor, Read};
 
 use crc_fast::{CrcAlgorithm, Digest, checksum};
-use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
+use flate2::bufread::ZlibDecoder;
 use memchr::memmem;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
 use super::ContentKind::{self, Broken, Verified};
 use super::profile::{NOISE_LEVEL, SAMPLE_LEN, TEXT_LEVEL, level_of};
+use super::unpack;
 
 /// So many bytes at the start of a file are verified.
-pub(super) const LEN_MAX: usize = 8 << 20;
+pub const LEN_MAX: usize = 8 << 20;
 /// So many bytes are decompressed at most for one file.
-const OUTPUT_MAX: u64 = 64 << 20;
+pub(super) const OUTPUT_MAX: u64 = 64 << 20;
 pub(super) const SQLITE: &[u8] = b"SQLite format 3\0";
 
 /// Takes the beginning of a file, and whether that is all of it. Returns `None` if it cannot tell.
 type Verifier = fn(&[u8], bool) -> Option<ContentKind>;
 
-const FORMATS: [(&[u8], Verifier); 9] = [
+const FORMATS: [(&[u8], Verifier); 14] = [
     (b"\xff\xd8\xff", jpeg),
     (b"\x89PNG", png),
     (b"PK\x03\x04", zip),
-    (b"\x1f\x8b\x08", gzip),
+    (unpack::GZIP, unpack::gzip),
+    (unpack::BZIP2, unpack::with_signature),
+    (unpack::XZ, unpack::with_signature),
+    (unpack::LZIP, unpack::with_signature),
+    (unpack::ZSTD, unpack::with_signature),
+    (unpack::LZ4, unpack::with_signature),
     (b"%PDF-", pdf),
     (b"OggS", ogg),
     (b"ID3", mp3),
@@ -36,7 +42,7 @@ const FORMATS: [(&[u8], Verifier); 9] = [
     (SQLITE, sqlite),
 ];
 
-pub(super) fn is_possible(head: &[u8]) -> bool {
+pub(crate) fn is_possible(head: &[u8]) -> bool {
     FORMATS.iter().any(|(signature, _)| head.starts_with(signature))
 }
 
@@ -113,6 +119,11 @@ fn zip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     if !is_whole {
         return None;
     }
+    // The library searches only near the end for the last record, which has 22 bytes and a comment of up to 64 KiB.
+    let content = match memmem::rfind(content, b"PK\x05\x06") {
+        Some(at) if is_structured(&content[at..]) => &content[..content.len().min(at + 22 + usize::from(u16::MAX))],
+        _ => content,
+    };
     let read_all = || -> Result<bool, ZipError> {
         let mut archive = ZipArchive::new(Cursor::new(content))?;
         let mut budget = OUTPUT_MAX;
@@ -131,20 +142,17 @@ fn zip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     }
 }
 
-fn gzip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
-    match drain(MultiGzDecoder::new(content), &mut { OUTPUT_MAX }) {
-        Ok(is_complete) => (is_complete && is_whole).then_some(Verified),
-        Err(e) if e.kind() == ErrorKind::UnexpectedEof && !is_whole => None,
-        Err(_) => Some(Broken),
-    }
-}
-
 /// A PDF file is text with streams in it. Most streams are compressed by zlib, or are JPEG files.
 fn pdf(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     if !is_whole {
         return None;
     }
-    if memmem::rfind(&content[content.len().saturating_sub(8192)..], b"%%EOF").is_none() {
+    let Some(marker) = memmem::rfind(content, b"%%EOF") else { return Some(Broken) };
+    // A linearised file has a first marker after its header, and that names no table.
+    let is_first_marker = content[..marker].trim_ascii_end().strip_suffix(b"0").is_some_and(|before| {
+        before.last().is_some_and(u8::is_ascii_whitespace) && before.trim_ascii_end().ends_with(b"startxref")
+    });
+    if is_first_marker && content.len() - marker > 8192 {
         return Some(Broken);
     }
     if memmem::find(content, b"/Encrypt").is_some() {
@@ -175,7 +183,7 @@ fn pdf(content: &[u8], is_whole: bool) -> Option<ContentKind> {
 }
 
 /// Whether no part of it is even half noise.
-fn is_structured(bytes: &[u8]) -> bool {
+pub(super) fn is_structured(bytes: &[u8]) -> bool {
     bytes.chunks(SAMPLE_LEN).all(|sample| level_of(sample) <= TEXT_LEVEL + 1)
 }
 
@@ -227,13 +235,18 @@ fn sqlite(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     if reserved > 0 {
         return None;
     }
-    for (index, page) in content.chunks_exact(page_len).enumerate() {
+    // The header has the number of pages, which is valid if two of its counters agree.
+    let header = content.first_chunk::<100>()?;
+    let count = u32::from_be_bytes([header[28], header[29], header[30], header[31]]) as usize;
+    let len = if count > 0 && header[24..28] == header[92..96] { count.saturating_mul(page_len) } else { usize::MAX };
+    let (pages, rest) = content.split_at(len.min(content.len()));
+    for (index, page) in pages.chunks_exact(page_len).enumerate() {
         let header = if index == 0 { &page[100..] } else { page };
         if header[0] > TABLE_LEAF || (header[0] == TABLE_LEAF && has_ordered_rows(page, header) != Some(true)) {
             return Some(Broken);
         }
     }
-    (is_whole && content.len().is_multiple_of(page_len)).then_some(Verified)
+    (is_whole && pages.len().is_multiple_of(page_len) && is_structured(rest)).then_some(Verified)
 }
 
 /// `None` if a row is outside its page.

@@ -3,7 +3,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 use crate::ransomware::content_profile::ContentProfile;
-use crate::ransomware::content_profile::tests::{gzip, jpeg, noise, prose, table, zip};
+use crate::ransomware::content_profile::tests::{deflate, gzip, jpeg, noise, prose, table, zip, zlib};
 use crate::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp};
 
 fn video(seed: u32, len: usize) -> Vec<u8> {
@@ -11,6 +11,10 @@ fn video(seed: u32, len: usize) -> Vec<u8> {
 }
 
 fn version(name: &str, content: &[u8], has_changed: bool) -> FileVersion {
+    FileVersion::of(&entry(name, content, has_changed))
+}
+
+fn entry(name: &str, content: &[u8], has_changed: bool) -> Entry {
     let time = Stamp::default();
     let size = content.len() as u64;
     let meta = Meta {
@@ -26,7 +30,7 @@ fn version(name: &str, content: &[u8], has_changed: bool) -> FileVersion {
         rdev: (0, 0),
     };
     let extent = Extent::Data { sector: 0, offset: 0, len: size, fingerprint: *blake3::hash(content).as_bytes() };
-    FileVersion::of(&Entry {
+    Entry {
         path: name.into(),
         meta,
         xattrs: Vec::new(),
@@ -34,11 +38,25 @@ fn version(name: &str, content: &[u8], has_changed: bool) -> FileVersion {
         extents: vec![extent].into(),
         unsteady: false,
         form: ContentProfile::of(name.as_bytes(), content, has_changed),
-    })
+    }
+}
+
+/// The verdict on a change of a file that was not verified when it was stored, and can be read.
+fn verdict_with_ending(name: &str, former: &[u8], ending: &str, now: &[u8]) -> Verdict {
+    let is_renamed = !ending.is_empty();
+    let now = version(&format!("{name}{ending}"), now, !is_renamed);
+    let judge =
+        |former: &FileVersion| if is_renamed { compare_renamed(former, &now) } else { compare(former, &now, false) };
+    let stored = entry(name, former, false);
+    let verdict = judge(&FileVersion::of(&stored));
+    match needs_former_content(&FileVersion::of(&stored), &now, is_renamed, verdict) {
+        true => judge(&FileVersion::of_content(&stored, former)),
+        false => verdict,
+    }
 }
 
 fn verdict(name: &str, former: &[u8], now: &[u8]) -> Verdict {
-    compare(&version(name, former, false), &version(name, now, true), false)
+    verdict_with_ending(name, former, "", now)
 }
 
 fn striped(content: &[u8], first: usize, len: usize, period: usize) -> Vec<u8> {
@@ -66,8 +84,7 @@ fn partial_encryption_is_damage_in_each_kind_of_file() {
             for trailer_len in [0, 334] {
                 let now = [&encrypted[..], &noise(8, trailer_len)].concat();
                 assert_eq!(verdict(name, &good, &now), Verdict::Damaged, "{name}, {attack}, {trailer_len}");
-                let renamed = version(&format!("{name}.qepi"), &now, false);
-                assert_eq!(compare(&version(name, &good, false), &renamed, true), Verdict::Damaged, "{name}, {attack}");
+                assert_eq!(verdict_with_ending(name, &good, ".qepi", &now), Verdict::Damaged, "{name}, {attack}");
             }
         }
     }
@@ -153,4 +170,46 @@ fn ordinary_work_is_no_damage() {
     for (name, former, now) in changes {
         assert_eq!(verdict(name, &former, &now), Verdict::Ordinary, "{name}");
     }
+}
+
+#[test]
+fn a_failed_verifier_counts_only_if_the_former_version_passes() {
+    let good = gzip(&noise(1, 50_000));
+    let broken = striped(&good, 512, usize::MAX, usize::MAX);
+    assert_eq!(verdict("a.gz", &good, &broken), Verdict::Damaged);
+    assert_eq!(compare(&version("a.gz", &good, true), &version("a.gz", &broken, true), false), Verdict::Damaged);
+    // It was not verified, and cannot be read.
+    assert_eq!(compare(&version("a.gz", &good, false), &version("a.gz", &broken, true), false), Verdict::Unsure);
+    let without_checksum = |seed| {
+        let whole = gzip(&noise(seed, 50_000));
+        [&whole[..whole.len() - 8], &[0; 8]].concat()
+    };
+    assert_eq!(verdict("a.gz", &without_checksum(1), &without_checksum(2)), Verdict::Unsure);
+    // The former version has passed another verifier.
+    let former = version("a", &jpeg(1, 50_000), true);
+    assert_eq!(compare(&former, &version("a", &without_checksum(2), true), false), Verdict::Unsure);
+}
+
+#[test]
+fn a_name_proves_neither_damage_nor_compression() {
+    let text = prose(1, 30_000);
+    let utf16 = Vec::from_iter(str::from_utf8(&text[..]).unwrap().encode_utf16().flat_map(u16::to_le_bytes));
+    for ending in ["", ".locked", ".zz"] {
+        for now in [zlib(&text), deflate(&text), [gzip(&text), vec![0; 700]].concat()] {
+            assert_eq!(verdict_with_ending("a.txt", &text, ending, &now), Verdict::Ordinary, "{ending}");
+        }
+        // No decoder knows these.
+        for now in [table(1, 9000), table(1, text.len() + 100), lz4_flex::block::compress(&text), utf16.clone()] {
+            assert_ne!(verdict_with_ending("a.txt", &text, ending, &now), Verdict::Damaged, "{ending}, {}", now.len());
+        }
+        let compressed_first = [b"LOCKED\x01\0\0\0", &[0; 90][..], &noise(2, 6000)].concat();
+        for now in [noise(2, 6000), compressed_first, noise(2, text.len())] {
+            assert_eq!(verdict_with_ending("a.txt", &text, ending, &now), Verdict::Damaged, "{ending}, {}", now.len());
+        }
+    }
+    assert_eq!(verdict_with_ending("a.jpg", &jpeg(1, 9000), ".br", &noise(2, 9100)), Verdict::Damaged);
+    assert_eq!(verdict_with_ending("a.txt", &text, ".pdf", &prose(2, 9000)), Verdict::Ordinary);
+    assert_eq!(verdict_with_ending("a.txt", &text, ".b64", STANDARD.encode(&text).as_bytes()), Verdict::Ordinary);
+    let encrypted = STANDARD.encode(noise(2, text.len()));
+    assert_eq!(verdict_with_ending("a.txt", &text, ".b64", encrypted.as_bytes()), Verdict::Damaged);
 }

@@ -2,11 +2,11 @@
 
 use crate::dedup::blocks::TRACKED_MIN;
 use crate::ransomware::content_profile::ContentKind::{
-    Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown,
+    Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown, Verified,
 };
-use crate::ransomware::content_profile::ContentProfile;
 use crate::ransomware::content_profile::names::{ExpectedContent, holds_samples, promised};
-use crate::ransomware::content_profile::profile::Profile;
+use crate::ransomware::content_profile::profile::{Profile, TEXT_LEVEL};
+use crate::ransomware::content_profile::{ContentProfile, has_verifier};
 use crate::tree::entry::{Entry, Stamp};
 
 /// Ransomware appends a key and some padding.
@@ -24,6 +24,8 @@ pub struct FileVersion {
     pub(super) promise: Option<ExpectedContent>,
     /// Its name is that of an uncompressed picture, sound or array.
     pub(super) holds_samples: bool,
+    /// A verifier is known to have found no fault, though it may not have been able to check all of the file.
+    pub(super) has_passed: bool,
 }
 
 impl FileVersion {
@@ -38,6 +40,29 @@ impl FileVersion {
             has_patches: entry.extents.has_patches(),
             promise: promised(&entry.path),
             holds_samples: holds_samples(&entry.path),
+            has_passed: entry.form.kind == Verified,
+        }
+    }
+
+    /// Describes a stored version again, by its first
+    /// [`VERIFIED_LEN_MAX`](crate::ransomware::content_profile::VERIFIED_LEN_MAX) bytes.
+    pub fn of_content(entry: &Entry, beginning: &[u8]) -> Self {
+        let mut form = ContentProfile::verified(&entry.path, beginning, entry.meta.size);
+        if (beginning.len() as u64) < entry.meta.size && entry.form.is_complete() {
+            form.profile = entry.form.profile.clone();
+        }
+        let has_passed = has_verifier(beginning) && form.kind != Broken;
+        Self { form, has_passed, ..Self::of(entry) }
+    }
+
+    /// Whether release 0.6.0 may have described it wrongly, in a way that would make it a damaged `former`. That
+    /// release decompressed no format without a signature, and allowed no data after the end of a gzip or PDF file.
+    pub fn may_be_misdescribed(&self, former: &Self) -> bool {
+        let has_magic = |head: &[u8]| self.profile().is_some_and(|it| it.magic == Profile::of_head(head).magic);
+        match self.form.kind {
+            Broken => has_magic(b"%PDF") || has_magic(b"\x1f\x8b\x08\0") || has_magic(b"\x1f\x8b\x08\x08"),
+            Sound | Garbled | Unclear => self.size < former.size || self.promise == Some(ExpectedContent::Noise),
+            _ => false,
         }
     }
 
@@ -94,6 +119,20 @@ impl FileVersion {
             (None, Some(now)) => former.is_text() && now.text_len >= 5,
             (_, None) => false,
         }
+    }
+
+    /// Whether it is in the format of `former`, or has so little of a header that only the name of `former` tells.
+    pub(super) fn may_have_format_of(&self, former: &Self) -> bool {
+        let is_head_noise = |it: Profile| it.sections.first().is_some_and(|head| head.begins_with_noise());
+        self.begins_like(former) || (former.is_media() && self.profile().is_some_and(is_head_noise))
+    }
+
+    /// Whether it is text, and counts as garbled only because its name promises another format.
+    pub(super) fn is_misnamed_text(&self) -> bool {
+        let is_text = |it: Profile| {
+            it.base64 == 0 && it.text_len == u32::MAX && it.sections.iter().all(|section| section.level() == TEXT_LEVEL)
+        };
+        self.form.kind == Garbled && self.profile().is_some_and(is_text)
     }
 
     /// Whether programs change it in place, or fill it bit by bit.

@@ -1,15 +1,15 @@
 //! Finds the earlier file that each candidate has replaced, once the history is replayed.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::ransomware::content_profile::{ContentKind, has_known_ending};
-use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare};
+use zoneward_sectors::ransomware::detection::{Verdict, compare, compare_renamed};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 
 use super::{
     Candidate, CorruptedFile, FILES_MIN, FileHarm, HistoryPoint, PreviousVersion, RansomwareDamage, RansomwareInquiry,
-    could_be_missed, hash, is_scratch,
+    VersionReader, could_be_missed, hash, is_scratch, shorter_paths,
 };
 
 /// So many files of a fitting size are compared with one that is gone.
@@ -21,10 +21,12 @@ fn ending(path: &[u8]) -> &[u8] {
     name.iter().rposition(|b| *b == b'.').map_or(&[], |dot| &name[dot..])
 }
 
-/// The paths from which `path` may have come by lengthening its file name, longest first.
-fn shorter_paths(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let name_start = path.len() - split(path).1.len();
-    (name_start + 1..path.len()).rev().filter(|end| !path[*end].is_ascii_alphanumeric()).map(|end| &path[..end])
+/// An earlier file that a candidate has replaced under a new extension.
+struct Renamed {
+    old_path: Vec<u8>,
+    harm: FileHarm,
+    /// [`Verdict::Ordinary`] if the content is unchanged.
+    verdict: Verdict,
 }
 
 impl Candidate {
@@ -46,30 +48,37 @@ impl PreviousVersion {
     }
 
     /// Whether this file was renamed or encrypted into one with a longer name. Two that existed together are unrelated.
-    fn has_become(&self, longer: &Self, now: HistoryPoint) -> bool {
+    fn has_become(&self, longer: &Self, now: HistoryPoint, stored: &dyn VersionReader) -> bool {
         let has_made_way = longer.first_seen > HistoryPoint::default()
             && self.gone.unwrap_or(now).shown_by().abs_diff(longer.first_seen.shown_by()) <= 1;
-        let is_derived =
-            longer.version.is_same_as(&self.version) || is_renamed_and_damaged(&self.version, &longer.version);
-        has_made_way && is_derived
+        has_made_way
+            && (longer.version.is_same_as(&self.version)
+                || longer.version.form.kind == ContentKind::Unclear
+                || self.compare(&longer.version, true, stored) == Verdict::Damaged)
     }
 }
 
-impl RansomwareInquiry {
+impl RansomwareInquiry<'_> {
     /// `now` is the point after all lines that were seen.
     pub fn finish(mut self, now: HistoryPoint) -> RansomwareDamage {
         let mut nameless = Vec::new();
+        let mut doubtful = Vec::new();
         for (path, candidate) in std::mem::take(&mut self.candidates) {
             let own = self.earlier.remove(&path);
-            if candidate.version.size > 0 && self.judge_new_ending(&path, &candidate, own.as_ref(), now) {
-                continue;
-            }
-            match own {
-                Some(own) => self.judge_in_place(path, &candidate, own, now),
-                None if candidate.version.size > 0 => nameless.push((path, candidate)),
-                None => {}
+            match (self.find_old_name(&path, &candidate, own.as_ref(), now), own) {
+                (Some(renamed), _) => match renamed.verdict {
+                    Verdict::Ordinary => {}
+                    Verdict::Unsure => doubtful.push((path, renamed)),
+                    Verdict::Damaged => {
+                        self.add_renamed(path, &renamed, candidate.version.form.kind != ContentKind::Unclear, now);
+                    }
+                },
+                (None, Some(own)) => self.judge_in_place(path, &candidate, own, now),
+                (None, None) if candidate.version.size > 0 => nameless.push((path, candidate)),
+                (None, None) => {}
             }
         }
+        self.judge_by_company(doubtful, now);
         let unpaired = self.judge_other_names(nameless, now);
         self.spare_without_company(FileHarm::Emptied);
         self.spare_without_company(FileHarm::OtherName);
@@ -104,6 +113,34 @@ impl RansomwareInquiry {
         });
     }
 
+    fn add_renamed(&mut self, path: Vec<u8>, renamed: &Renamed, is_clear: bool, now: HistoryPoint) {
+        match self.earlier.remove(&renamed.old_path) {
+            Some(earlier) => self.add(earlier, Some(path), renamed.harm, is_clear, now),
+            None => self.ruin.unjudged.push(path),
+        }
+    }
+
+    /// A file with a new extension may have been converted, or its content may show too little of an attack. It is
+    /// undone only if files that are damaged for certain have got the same extension, or each a random one.
+    fn judge_by_company(&mut self, doubtful: Vec<(Vec<u8>, Renamed)>, now: HistoryPoint) {
+        let renamed =
+            self.ruin.files.iter().filter(|file| matches!(file.harm, FileHarm::LongerName | FileHarm::OtherName));
+        let all = Vec::from_iter(renamed.filter_map(|file| file.remains.as_deref()).map(ending));
+        let endings: HashSet<Vec<u8>> = all.iter().map(|ending| ending.to_vec()).collect();
+        let are_random = all.len() as u64 >= FILES_MIN && 2 * endings.len() > all.len();
+        let mut counts: HashMap<Vec<u8>, usize> = HashMap::new();
+        for (path, _) in &doubtful {
+            *counts.entry(ending(path).to_vec()).or_default() += 1;
+        }
+        for (path, renamed) in doubtful {
+            if endings.contains(ending(&path)) || (are_random && counts.get(ending(&path)) == Some(&1)) {
+                self.add_renamed(path, &renamed, false, now);
+            } else {
+                self.ruin.unjudged.push(path);
+            }
+        }
+    }
+
     /// Judges a candidate that had an earlier version under the same name.
     fn judge_in_place(&mut self, path: Vec<u8>, candidate: &Candidate, earlier: PreviousVersion, now: HistoryPoint) {
         if candidate.version.size == 0 {
@@ -114,33 +151,37 @@ impl RansomwareInquiry {
             }
             return;
         }
-        match earlier.judge(&candidate.version) {
+        match earlier.judge(&candidate.version, self.stored) {
             Verdict::Damaged => self.add(earlier, Some(path), FileHarm::Overwritten, true, now),
             Verdict::Unsure => self.ruin.unjudged.push(path),
             Verdict::Ordinary => {}
         }
     }
 
-    /// Looks for `a.jpg` behind `a.jpg.locked` or `a.locked`. Returns whether that explains the candidate.
+    /// Looks for `a.jpg` behind `a.jpg.locked` or `a.locked`. `None` if no such file explains the candidate.
     ///
     /// `own` is an earlier version under the same name: ransomware may rename a file first, and encrypt it later.
-    fn judge_new_ending(
-        &mut self,
+    fn find_old_name(
+        &self,
         path: &[u8],
         candidate: &Candidate,
         own: Option<&PreviousVersion>,
         now: HistoryPoint,
-    ) -> bool {
+    ) -> Option<Renamed> {
+        if candidate.version.size == 0 {
+            return None;
+        }
         let is_gone_in_time = |earlier: &PreviousVersion| {
-            let is_its_past = own.is_none_or(|own| own.gone.is_some() || earlier.has_become(own, now));
-            is_its_past && !self.ruin.is_present(&earlier.entry.path) && earlier.went_in_time_for(candidate, now)
+            !self.ruin.is_present(&earlier.entry.path)
+                && earlier.went_in_time_for(candidate, now)
+                && own.is_none_or(|own| own.gone.is_some() || earlier.has_become(own, now, self.stored))
         };
         let mut found: Option<&PreviousVersion> = None;
         for earlier in shorter_paths(path).filter_map(|shorter| self.earlier.get(shorter)) {
             match found {
                 None if is_gone_in_time(earlier) => found = Some(earlier),
                 // The file may have been encrypted twice.
-                Some(longer) if earlier.has_become(longer, now) => found = Some(earlier),
+                Some(longer) if earlier.has_become(longer, now, self.stored) => found = Some(earlier),
                 _ => {}
             }
         }
@@ -152,28 +193,26 @@ impl RansomwareInquiry {
                 let old = &earlier.entry.path;
                 let has_other_ending = old.len() - ending(old).len() + 1 == stem.len() && has_known_ending(old);
                 let is_large_enough = candidate.version.size >= earlier.version.size;
-                has_other_ending
-                    && is_large_enough
-                    && is_gone_in_time(earlier)
-                    && compare(&earlier.version, &candidate.version, true) == Verdict::Damaged
+                has_other_ending && is_large_enough && is_gone_in_time(earlier)
             });
-            found = fitting.max_by_key(|earlier| earlier.version.size);
+            // The old name is a guess here, so noise alone is not enough.
+            let derived = fitting.filter(|earlier| {
+                !candidate.version.looks_odd()
+                    || compare(&earlier.version, &candidate.version, true) == Verdict::Damaged
+            });
+            found = derived
+                .max_by_key(|earlier| (earlier.compare(&candidate.version, true, self.stored), earlier.version.size));
             harm = FileHarm::OtherName;
         }
-        let Some(earlier) = found else { return false };
-        let is_only_renamed = candidate.version.is_same_as(&earlier.version);
-        if is_only_renamed {
-            return true;
+        let earlier = found?;
+        let old_path = earlier.entry.path.clone();
+        if harm == FileHarm::LongerName && candidate.version.is_same_as(&earlier.version) {
+            return Some(Renamed { old_path, harm, verdict: Verdict::Ordinary });
         }
         let was_damaged = earlier.verdict == Verdict::Damaged && candidate.version.is_same_as(&earlier.newest);
-        if !was_damaged && !is_renamed_and_damaged(&earlier.version, &candidate.version) {
-            return false;
-        }
-        let old = earlier.entry.path.clone();
-        if let Some(earlier) = self.earlier.remove(&old) {
-            self.add(earlier, Some(path.to_vec()), harm, candidate.version.form.kind != ContentKind::Unclear, now);
-        }
-        true
+        let verdict =
+            if was_damaged { Verdict::Damaged } else { earlier.compare(&candidate.version, true, self.stored) };
+        (verdict != Verdict::Ordinary).then_some(Renamed { old_path, harm, verdict })
     }
 
     /// Pairs deleted files with those that appeared in their folder at that time, by size. Returns the others.
@@ -216,7 +255,7 @@ impl RansomwareInquiry {
                 }
                 let is_renamed = new.version.begins_like(&earlier.version) && ending(&key.3) != ending(path);
                 let may_be_derived = if new.is_opaque() { is_missed } else { is_renamed };
-                may_be_derived && compare(&earlier.version, &new.version, false) == Verdict::Damaged
+                may_be_derived && earlier.compare(&new.version, false, self.stored) == Verdict::Damaged
             };
             let partner = fitting
                 .iter()
@@ -257,7 +296,7 @@ impl RansomwareInquiry {
             let name = split(&path).1;
             let was = |name: &[u8]| self.missing.get(&hash(name));
             let has_moved = was(name).is_some_and(|old| compare(old, &version, false) == Verdict::Damaged)
-                || shorter_paths(name).filter_map(was).any(|old| is_renamed_and_damaged(old, &version));
+                || shorter_paths(name).filter_map(was).any(|old| compare_renamed(old, &version) != Verdict::Ordinary);
             let has_ending_of_attack = endings.contains(ending(&path)) && version.form.kind != ContentKind::Encrypted;
             let is_beside_old_name = shorter_paths(&path).any(|old| self.ruin.is_present(old));
             if has_moved || (has_ending_of_attack && is_beside_old_name) {
@@ -290,9 +329,4 @@ impl RansomwareInquiry {
         }
         self.ruin.files.extend(further);
     }
-}
-
-/// Random data under a longer name needs no comparison: only encryption leaves that.
-fn is_renamed_and_damaged(former: &FileVersion, now: &FileVersion) -> bool {
-    !now.is_same_as(former) && (now.looks_odd() || compare(former, now, true) == Verdict::Damaged)
 }

@@ -1,14 +1,26 @@
+use zoneward_sectors::ransomware::content_profile::ContentProfile;
 use zoneward_sectors::tree::entry::{Extent, Meta, Stamp};
 
 use super::*;
 
-/// `NAME:SIZE` is a sound file, `NAME!SIZE` a garbled one, and `NAME?SIZE` one that nobody has looked at.
+/// These histories have catalog lines and no content, as those of a write-only source do.
+struct Unreadable;
+
+impl VersionReader for Unreadable {
+    fn read(&self, _: &Entry, _: HistoryPoint) -> Option<FileVersion> {
+        None
+    }
+}
+
+/// `NAME:SIZE` is a sound file, `NAME!SIZE` a garbled one, `NAME~SIZE` one that is too short to tell, and `NAME?SIZE`
+/// one that nobody has looked at.
 fn file(word: &str) -> Entry {
-    let (path, size) = word.split_once([':', '!', '?']).unwrap();
+    let (path, size) = word.split_once([':', '!', '~', '?']).unwrap();
     let size: u64 = size.parse().unwrap();
     let form = match word.as_bytes()[path.len()] {
         b':' if size > 0 => ContentKind::Sound,
         b'!' => ContentKind::Garbled,
+        b'~' => ContentKind::Unclear,
         _ => ContentKind::Unknown,
     };
     let time = Stamp::default();
@@ -34,7 +46,8 @@ fn judged(history: &str) -> String {
     let mut states = Vec::from_iter(history.split('|').map(|state| Vec::from_iter(state.split_whitespace().map(file))));
     let now = states.pop().unwrap();
     let mut inquiry =
-        RansomwareInquiry::new(&mut states[0].iter().cloned().map(Ok), &mut now.into_iter().map(Ok)).unwrap();
+        RansomwareInquiry::new(&Unreadable, &mut states[0].iter().cloned().map(Ok), &mut now.into_iter().map(Ok))
+            .unwrap();
     for (backup, state) in states.iter().enumerate() {
         let at = HistoryPoint { backup, moment_ms: None };
         for entry in state {
@@ -58,7 +71,8 @@ fn a_form_that_is_recorded_later_replaces_the_guess_by_name() {
         let stored = file(&format!("{name}?10"));
         let now = file(&format!("{name}!20"));
         let mut inquiry =
-            RansomwareInquiry::new(&mut [Ok(stored.clone())].into_iter(), &mut [Ok(now)].into_iter()).unwrap();
+            RansomwareInquiry::new(&Unreadable, &mut [Ok(stored.clone())].into_iter(), &mut [Ok(now)].into_iter())
+                .unwrap();
         for (backup, entry) in [stored.clone(), Entry { form: form.into(), ..stored }].into_iter().enumerate() {
             inquiry.see(HistoryPoint { backup, moment_ms: None }, CatalogLine::Entry(entry));
         }
@@ -115,5 +129,58 @@ fn a_new_file_is_named_only_if_it_may_be_part_of_an_attack() {
         ("a.txt:10 | other/a.txt.x!26", "other/a.txt.x?"),
     ] {
         assert_eq!(judged(history), expected, "{history}");
+    }
+}
+
+#[test]
+fn a_new_extension_alone_is_undone_only_if_it_is_that_of_an_attack() {
+    for (history, expected) in [
+        ("a.txt:10 | a.txt.x~13", "a.txt.x?"),
+        ("a.txt:10 | a.txt.x~16", "(a.txt:10)"),
+        ("a.txt:10 b.txt:90 | a.txt.x~13 b.txt.x!93", "(a.txt:10) b.txt:90"),
+        ("a.txt:10 b.txt:90 | a.txt.y~13 b.txt.x!93", "b.txt:90 a.txt.y?"),
+        ("a:9 b:9 c:9 d:9 e:9 f:9 | a.1~13 b.2!9 c.3!9 d.4!9 e.5!9 f.6!9", "(a:9) b:9 c:9 d:9 e:9 f:9"),
+    ] {
+        assert_eq!(judged(history), expected, "{history}");
+    }
+}
+
+/// Contents by their lengths.
+impl VersionReader for HashMap<u64, Vec<u8>> {
+    fn read(&self, entry: &Entry, _: HistoryPoint) -> Option<FileVersion> {
+        Some(FileVersion::of_content(entry, self.get(&entry.meta.size)?))
+    }
+}
+
+#[test]
+fn files_that_an_earlier_release_misjudged_are_cleared_by_their_content() {
+    let text = b"letter 1\n".repeat(40);
+    let brotli = b"\x1f\x67\x01\xf8\x8d\x94\xaa\xdb\xa3\x54\x88\x61\x6b\x90\x32\x39\x3a\xc1\x5b\x30\x30\x63\xdf\x08";
+    let pdf = b"%PDF-1.4\n%\x01\xff\nstartxref\n9\n%%EOF\n".to_vec();
+    let padded = [pdf.clone(), vec![0; 9000]].concat();
+    // The kinds are those that 0.6.0 has recorded.
+    for versions in [
+        [("a.txt", text, ContentKind::Text), ("a.txt.cmp", brotli.to_vec(), ContentKind::Garbled)],
+        [("a.pdf", pdf, ContentKind::Verified), ("a.pdf", padded, ContentKind::Broken)],
+    ] {
+        let entries = versions.clone().map(|(name, content, kind)| {
+            let mut form = ContentProfile::of(name.as_bytes(), &content, true);
+            form.kind = kind;
+            Entry { form, ..file(&format!("{name}:{}", content.len())) }
+        });
+        let corrupted = |stored: &dyn VersionReader| {
+            let [then, now] = entries.clone();
+            let mut inquiry =
+                RansomwareInquiry::new(stored, &mut [Ok(then)].into_iter(), &mut [Ok(now)].into_iter()).unwrap();
+            for (backup, entry) in entries.iter().enumerate() {
+                let at = HistoryPoint { backup, moment_ms: None };
+                inquiry.see(at, CatalogLine::Entry(entry.clone()));
+                inquiry.end_whole_catalog(at);
+            }
+            let ruin = inquiry.finish(HistoryPoint { backup: 2, moment_ms: None });
+            ruin.files.len() + ruin.left_alone().count()
+        };
+        let contents: HashMap<_, _> = versions.map(|(_, content, _)| (content.len() as u64, content)).into();
+        assert_eq!([corrupted(&Unreadable), corrupted(&contents)], [1, 0]);
     }
 }
