@@ -2,8 +2,7 @@
 """Ruins a seeded folder in seven ways while good work goes on, and counts what `zoneward undo` gives back.
 
 Then real programs make everyday mass changes, which must raise no alarm of ruin. At last the commands of the page "After
-ransomware" are typed. Needs root, libfaketime, exiftool, lame, flac, logrotate, git,
-git-crypt, git-annex, age, GnuPG, PyKeePass, ffmpeg and openssl.
+ransomware" are typed. Needs root, libfaketime, and the programs that `part_ruin` in .ci/run installs.
 """
 
 import argparse
@@ -19,6 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import ruin_everyday
 import ruin_files as files
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/recovery/ransomware.md"
@@ -249,6 +249,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
     parser.add_argument("--only", choices=["ruin", "everyday", "page"])
+    parser.add_argument("--changes", default="", help="only the everyday changes whose names match this expression")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--files", type=int, default=300)
     options = parser.parse_args()
@@ -266,8 +267,9 @@ def main() -> int:
             print(
                 "| change | alarms of ruin | files taken for ruined | questions about a sudden change | wrong after an attack and its undo |"
             )
-            for change in files.EVERYDAY:
-                results.append(everyday(Computer(work), Random(options.seed), change))
+            for change in files.EVERYDAY + ruin_everyday.EVERYDAY:
+                if re.search(options.changes, change.__name__):
+                    results.append(everyday(Computer(work), Random(options.seed), change))
         if options.only in (None, "page"):
             follow_page(Computer(work), Random(options.seed))
             print(f"all commands of {PAGE.name} work")

@@ -311,7 +311,42 @@ def mail_arrives_and_is_read(random: Random, folder: Path, backup: Backup) -> No
     backup()
 
 
+def tables_are_compressed(random: Random, folder: Path, backup: Backup) -> None:
+    commands = [
+        "brotli -j",
+        "brotli -j -S .packed",
+        "bzip2",
+        "compress -f",
+        "lz4 -q --rm -m",
+        "lz4 -q --rm -m -l",
+        "lzip",
+        "lzma -9",
+        "lzop -U",
+        "pigz -z",
+        "xz --format=raw --lzma2 -S .raw",
+        "zstd -q --rm",
+    ]
+    tables = [fill(random, folder / str(n), "csv", 8) + fill(random, folder / str(n), "jpg", 2) for n in range(len(commands))]
+    backup()
+    for command, paths in zip(commands, tables, strict=True):
+        call(*command.split(), *paths)
+    backup()
+
+
+def archives_are_padded_and_signed(random: Random, folder: Path, backup: Backup) -> None:
+    for ending in ("zip", "pdf", "png", "jpg", "sqlite"):
+        fill(random, folder, ending, 8)
+    call("gzip", *fill(random, folder, "txt", 8))
+    backup()
+    for n, path in enumerate(sorted(folder.iterdir())):
+        with path.open("ab") as file:
+            file.write(random.randbytes(256) if n % 2 else bytes(10240 - path.stat().st_size % 10240))
+    backup()
+
+
 EVERYDAY = [
+    tables_are_compressed,
+    archives_are_padded_and_signed,
     secrets_change,
     git_crypt_locks,
     git_annex_drops,
