@@ -81,8 +81,7 @@ pub fn switch(
         warnings.push(warning);
     }
     if verifying.elapsed() > LONG_VERIFICATION {
-        // Its warnings would repeat those of the first round.
-        catch_up(deadline(), &mut Vec::new())?;
+        catch_up(deadline(), &mut warnings)?;
     }
 
     // The daemon may still be deleting older versions. Wait for that before the program stops.
