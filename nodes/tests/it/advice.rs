@@ -227,7 +227,7 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 18] = [
+const LEFT_OUT: &[(&str, &str)] = &[
     ("`recover/older_copies.rs` has the fire that this needs, and types its advice", "maybe-older"),
     ("`fire.rs` has the zones that this needs, and types its advice", "not-back"),
     (
