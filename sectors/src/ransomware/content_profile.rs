@@ -156,6 +156,8 @@ pub(crate) struct ProfileReader {
     kind: ContentKind,
     /// Whether the kind holds only if the entire file is text.
     is_text: bool,
+    /// Its signature must not be taken for what an attack has left of a text.
+    is_lettered: bool,
     profile: Profile,
     sampler: Sampler,
 }
@@ -179,7 +181,8 @@ impl ProfileReader {
         let is_short_text = is_whole && (beginning.len() as u64) < PROFILED_TEXT_MIN && kind == ContentKind::Text;
         let profile = Profile::of_head(head);
         let sampler = Sampler::new(is_short_text && profile.base64 == 0);
-        Self { kind, is_text: signature::begins_as_text(head), profile, sampler }
+        let is_lettered = kind == ContentKind::Known && signature::is_lettered(head);
+        Self { kind, is_text: signature::begins_as_text(head), is_lettered, profile, sampler }
     }
 
     /// Reads the beginning of a file of `size` bytes. The caller then [adds](Self::add) the content from its start.
@@ -212,12 +215,15 @@ impl ProfileReader {
     }
 
     pub fn finish(&mut self, size: u64) -> ContentProfile {
-        let Self { kind, is_text, profile, sampler } = self;
+        let Self { kind, is_text, is_lettered, profile, sampler } = self;
         let mut kind = *kind;
         if kind == ContentKind::Unknown {
             return ContentProfile::default();
         }
         let is_all_text = sampler.finish(size, profile);
+        if *is_lettered {
+            profile.text_len = 0;
+        }
         match kind {
             ContentKind::Text | ContentKind::Encrypted if *is_text && !is_all_text => kind = ContentKind::Sound,
             ContentKind::Text if profile.base64 > 0 => kind = ContentKind::Base64,

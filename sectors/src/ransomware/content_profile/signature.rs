@@ -26,9 +26,25 @@ const ENCRYPTED: [&[u8]; 5] = [
     b"\x03\xd9\xa2\x9a\x67\xfb\x4b\xb5",
 ];
 /// Formats that the library does not know: UTF-16, AppleDouble, Git's packs, Firefox's LZ4, the first format of LZ4,
-/// and zstd that begins with a skippable frame.
-const OTHERS: [&[u8]; 7] =
-    [b"\xff\xfe", b"\xfe\xff", b"\0\x05\x16\x07", b"PACK\0", b"mozLz4", b"\x02\x21\x4c\x18", b"\x50\x2a\x4d\x18"];
+/// zstd that begins with a skippable frame, and the deltas of VCDIFF and bsdiff.
+const OTHERS: [&[u8]; 9] = [
+    b"\xff\xfe",
+    b"\xfe\xff",
+    b"\0\x05\x16\x07",
+    b"PACK\0",
+    b"mozLz4",
+    b"\x02\x21\x4c\x18",
+    b"\x50\x2a\x4d\x18",
+    b"\xd6\xc3\xc4\0",
+    b"BSDIFF40",
+];
+/// Compressed formats whose header has five letters or more.
+const LETTERED: [&[u8]; 4] = [b"BZh", b"BZ3v1", b"BSDIFF40", b"mozLz4"];
+
+/// Whether the text at its start is only the signature of a compressed format.
+pub(super) fn is_lettered(head: &[u8]) -> bool {
+    LETTERED.iter().any(|signature| head.starts_with(signature))
+}
 
 pub(super) fn begins_as_text(head: &[u8]) -> bool {
     !has_control(&head[..head.len().min(TEXT_LEN)])
@@ -72,7 +88,7 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
     }
     // Among a million encrypted files, some begin with any two or three bytes.
     let has_long_signature = is_recognised && FileFormat::from_bytes(&head[..head.len().min(3)]) != format;
-    if has_long_signature {
+    if has_long_signature || is_wide_text(head) {
         return ContentKind::Known;
     }
     let is_media = |ending: &[u8]| ending.eq_ignore_ascii_case(format.extension().as_bytes());
@@ -112,6 +128,25 @@ fn is_noise(window: &[u8]) -> bool {
     }
     let squares: usize = counts.iter().map(|count| usize::from(*count).pow(2)).sum();
     256 * squares / window.len() <= NOISE_CHI2_MAX + window.len()
+}
+
+/// Whether it is UTF-16 or UTF-32 without a byte order mark. Most noise is valid UTF-16 too, so a quarter of it must be
+/// ASCII.
+fn is_wide_text(head: &[u8]) -> bool {
+    let is_text = |width: usize, is_big_endian: bool| {
+        let mut ascii = 0;
+        for bytes in head.chunks_exact(width) {
+            let push = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
+            let unit = if is_big_endian { bytes.iter().fold(0, push) } else { bytes.iter().rev().fold(0, push) };
+            match unit {
+                0x09..=0x0d | 0x20..0x7f => ascii += 1,
+                0xa0..=0x10_ffff => {}
+                _ => return false,
+            }
+        }
+        head.len().is_multiple_of(width) && ascii >= (head.len() / width / 4).max(4)
+    };
+    is_text(2, false) || is_text(2, true) || is_text(4, false) || is_text(4, true)
 }
 
 /// `compress` has a signature of two bytes. Its first codes have nine bits, and each names a byte or an entry that the

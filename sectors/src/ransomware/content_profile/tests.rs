@@ -92,6 +92,8 @@ fn the_kind_follows_from_the_name_and_the_head() {
         ("a.x", after(b"\x1f\x9d\x90"), Garbled),
         ("a.txt", vec![0; 900], Garbled),
         ("a.txt", b"\xc7\xd7\xb0\xae\xb5\xc4".repeat(40), Text),
+        ("a.txt", utf16[2..].to_vec(), Known),
+        ("a.txt", Vec::from_iter("Grüße vom 屋顶".chars().flat_map(|c| u32::from(c).to_be_bytes())), Known),
         ("a.txt", utf16, Known),
         ("a.txt", b"caf\xe9".to_vec(), Unclear),
         ("a.txt", Vec::new(), Unknown),

@@ -207,6 +207,8 @@ fn a_name_proves_neither_damage_nor_compression() {
             assert_eq!(verdict_with_ending("a.txt", &text, ending, &now), Verdict::Damaged, "{ending}, {}", now.len());
         }
     }
+    let bzip3 = [b"BZ3v1\0\0\0\x01", &noise(2, 1000)[..]].concat();
+    assert_eq!(verdict_with_ending("a.txt", &prose(1, 900), ".bz3", &bzip3), Verdict::Ordinary);
     assert_eq!(verdict_with_ending("a.jpg", &jpeg(1, 9000), ".br", &noise(2, 9100)), Verdict::Damaged);
     assert_eq!(verdict_with_ending("a.txt", &text, ".pdf", &prose(2, 9000)), Verdict::Ordinary);
     assert_eq!(verdict_with_ending("a.txt", &text, ".b64", STANDARD.encode(&text).as_bytes()), Verdict::Ordinary);
