@@ -34,9 +34,11 @@ use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_sectors::pack::{ContentMove, PackError, PackProgress, PackSettings, PackTask, Packer};
 use zoneward_sectors::scan::state_dirs;
+use zoneward_sectors::tree::ancestors::ParentFolder;
 use zoneward_sectors::tree::entry::{Entry, path_cmp};
 use zoneward_sources::live_path;
 use zoneward_transport::identity::NodeIdentity;
+use zoneward_zone::catalogs::above_of;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at, kits};
 use zoneward_zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
@@ -46,6 +48,7 @@ use zoneward_zone::{Zone, create_store};
 use super::{UserError, key, of_url, remove_all};
 use crate::planning::point_in_time::RestoreTime;
 use crate::recover::EXPORT_NAME;
+use crate::safeguards::private_parents::Audience;
 use crate::tree::region_of;
 use crate::{HeldSource, sources_of};
 
@@ -394,6 +397,7 @@ struct SourceToPack {
     source: SourceId,
     layer: LayerId,
     prefix: Vec<u8>,
+    above: Vec<ParentFolder>,
     lines: Lines,
     bytes: u64,
 }
@@ -453,6 +457,18 @@ fn unpacked_lines(
     Ok((lines.peekable(), layers.is_empty()))
 }
 
+/// The folders above a source are not this user's to export. One plain folder stands for them if everybody could pass
+/// them. Without it, an import takes them for closed.
+fn exported_parents(zone: &Zone, held: &HeldSource) -> Vec<ParentFolder> {
+    let is_import = zone.state().source_ever(held.source).is_some_and(|source| source.taken_ms.is_some());
+    match above_of(zone.state(), &zone.opener(), &held.layers) {
+        Ok(stored) if !is_import && Audience::behind(&stored) == Audience::Everybody => {
+            vec![ParentFolder { mode: 0o755, uid: 0, gid: 0 }]
+        }
+        _ => Vec::new(),
+    }
+}
+
 fn pack(
     zone: &Zone,
     wish: &ExportRequest<'_>,
@@ -470,7 +486,8 @@ fn pack(
         let layer = LayerId::random();
         work.propose(Command::OpenLayer { layer, checkpoint, source: held.source, full })?;
         let bytes = stats_of(zone, wish, held.source).bytes;
-        todo.push(SourceToPack { source: held.source, layer, prefix: names::inside(&held.path), lines, bytes });
+        let above = exported_parents(zone, held);
+        todo.push(SourceToPack { source: held.source, layer, prefix: names::inside(&held.path), above, lines, bytes });
     }
     if todo.is_empty() {
         return Ok((0, 0));
@@ -490,15 +507,15 @@ fn pack(
     let mut packer = packer.map_err(ZoneError::from)?;
     let mut bytes_after: u64 = todo.iter().map(|source| source.bytes).sum();
     let run = || -> Result<(), PackError> {
-        for SourceToPack { source, layer, prefix, lines, bytes } in todo {
+        for SourceToPack { source, layer, prefix, above, lines, bytes } in todo {
             bytes_after = bytes_after.saturating_sub(bytes);
             let task = PackTask {
                 source,
                 layer,
                 prefix,
                 root: PathBuf::new(),
-                // The source's parent folders and the names of other users are not this user's to export.
-                above: Vec::new(),
+                above,
+                // The names of other users are not this user's to export.
                 accounts: Default::default(),
                 clones: zoneward_sectors::pack::CloneUse::Never,
                 still: true,

@@ -26,6 +26,7 @@ use zoneward_sectors::restore::{
 };
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
+use zoneward_zone::catalogs::above_of;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::TargetAccess;
@@ -224,8 +225,9 @@ fn restore_beside(
     let placement = if as_stored {
         Placement::AsStored
     } else {
-        // An export has no parent folders.
-        Placement::Elsewhere { top: staged.clone(), around: dir.to_owned(), stored_parents: Box::new(|| None) }
+        // An export has a parent folder only if the original ones were open.
+        let read = || above_of(from.state(), &opener, &held.layers).ok().filter(|stored| !stored.is_empty());
+        Placement::Elsewhere { top: staged.clone(), around: dir.to_owned(), stored_parents: Box::new(read) }
     };
     let safeguards = Safeguards::new(foreign, Vec::new(), owners, placement, TornFiles::only_named(&name))
         .map_err(ZoneError::from)?;

@@ -158,24 +158,25 @@ fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers(
 }
 
 #[test]
-fn an_import_into_an_open_folder_is_closed_to_others() {
+fn an_import_opens_nothing_that_a_closed_parent_protected() {
     let b = Bench::with_zone();
-    b.write("src/diary", "private");
-    for open in ["", "src"] {
-        set_mode(b.path(open), 0o755);
+    b.write("src/notice", "public");
+    b.write("ann/docs/diary", "private");
+    for (name, mode) in [("", 0o755), ("src", 0o755), ("ann", 0o700), ("ann/docs", 0o755)] {
+        set_mode(b.path(name), mode);
     }
-    b.expect(0, &["backup", "src"]);
-    b.expect(0, &["user", "add", "ann", "--source", &b.arg("src")]);
+    b.expect(0, &["backup", "src", "ann/docs"]);
+    b.expect(0, &["user", "add", "ann", "--source", &b.arg("src"), "--source", &b.arg("ann/docs")]);
     let as_ann = |b: &Bench, args: &[&str]| {
         ended_with(0, &b.command(args).env("ZONEWARD_USER_PASSPHRASE", "theirs alone").output().unwrap())
     };
     as_ann(&b, &["user", "key", "ann", "--kit", "kit.html", "--passphrase"]);
     as_ann(&b, &["user", "export", "ann", "--to", "export"]);
-    let other = Bench::with_zone();
-    let at = format!("{}={}", b.arg("src"), b.arg("imported"));
-    let said = as_ann(&other, &["user", "import", &b.arg("export"), "--grant", "--at", &at]);
+    let [open, closed] = [("src", "open"), ("ann/docs", "closed")].map(|(was, now)| b.arg(was) + "=" + &b.arg(now));
+    let import = ["user", "import", &b.arg("export"), "--grant", "--at", &open, "--at", &closed];
+    let said = as_ann(&Bench::with_zone(), &import);
     assert!(said.contains("inaccessible to other users"), "{said}");
-    assert_eq!(b.path("imported").metadata().unwrap().mode() & 0o777, 0o700);
+    assert_eq!(["open", "closed"].map(|name| b.path(name).metadata().unwrap().mode() & 0o777), [0o755, 0o700]);
 }
 
 #[test]

@@ -284,7 +284,8 @@ fn tell(out: Out, plan: &ImportPlan, r: &RestoreReport, seconds: f64) -> i32 {
     out.warn_some(r.flaws.iter().map(|(p, why)| t!("{}: {why}", placed(plan, p))), r.flaws_count);
     limits::report_by(out, r, &|path| placed(plan, path));
     if r.restricted > 0 {
-        out.say(t!("the imported files are inaccessible to other users: --as-stored keeps the stored modes"));
+        let entries = plural(r.restricted, "entry", "entries");
+        out.say(t!("made inaccessible to other users, like the original parent folder: {entries}"));
     }
     out.warn_some(r.bad_copies.iter().map(|why| t!("not read: {why}")), r.bad_copies.len() as u64);
     out.json(&serde_json::json!({
