@@ -132,5 +132,7 @@ fn a_target_that_gets_no_copy_of_the_existing_data_is_not_said_to_be_complete() 
     b.write("src/letter", "letter");
     b.expect(0, &["backup", "src"]);
     assert!(!b.expect(0, &["target", "add", "second"]).contains("--copies"));
-    b.says(0, &["target", "add", "third"], "--copies 3");
+    b.expect(0, &["source", "set", "src", "--copies", "2"]);
+    b.expect(0, &["backup"]);
+    b.says_all(0, &["target", "add", "third"], &["cannot restore", "--copies 3"]);
 }
