@@ -7,6 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 Answer = tuple[int, Any]
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain("drive.pem")
 
 
 class DriveProxy(BaseHTTPRequestHandler):
@@ -22,8 +24,6 @@ class DriveProxy(BaseHTTPRequestHandler):
     def do_CONNECT(self) -> None:
         self.send_response(200)
         self.end_headers()
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain("drive.pem")
         with tls.wrap_socket(self.connection, server_side=True) as inner:
             type(self)(inner, self.client_address, self.server)
         self.close_connection = True
