@@ -238,7 +238,7 @@ impl BackupSummary {
             out.say(t!("{n} deleted by the retention policy (zoneward retention show)"));
         }
         let targets = state.usable_targets().count();
-        let of_source = |s: &SourceSummary| state.sources.get(&s.id).map(|s| state.copies_wanted(s));
+        let of_source = |s: &SourceSummary| state.sources.get(&s.id).map(|s| s.copies_configured());
         let wanted = self.sources.iter().filter_map(of_source).max().unwrap_or(1);
         if usize::from(wanted) > targets && self.checkpoint.is_some() {
             out.say(t!("only {targets} of {wanted} copies can be stored, because there are too few targets. Add \

@@ -66,15 +66,23 @@ fn takes_first_copy(zone: &Zone, id: TargetId, target: &dyn Target, class_log2: 
     !known.paused && can.ordered_write && can.max_class_log2 >= class_log2
 }
 
-/// The greatest wins: a target that is still present, then an assigned one, then the nearest, then the one with most
-/// space, in steps of 16 GiB.
+/// The greatest wins: a target that is still present, then an assigned one, then the nearest, then one without a
+/// quota, then the one with most space, in steps of 16 GiB.
 fn rank(zone: &Zone, id: TargetId, target: &dyn Target, assigned: &TargetChoice) -> impl Ord + use<> {
     let free = target.capabilities().free_bytes;
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());
     // A disk that reports no free space figure has gone since it was opened.
     let is_there = free.is_some() || !is_disk;
+    let has_quota = zone.state().targets.get(&id).is_some_and(|known| known.terms.quota_bytes.is_some());
     let distance = TargetDistance::to(target, zone.state(), zone.node());
-    (is_there, zone.state().is_assigned(assigned, id), Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(id))
+    (
+        is_there,
+        zone.state().is_assigned(assigned, id),
+        Reverse(distance),
+        !has_quota,
+        free.unwrap_or(u64::MAX) >> 34,
+        Reverse(id),
+    )
 }
 
 fn why_none(zone: &Zone) -> Text {

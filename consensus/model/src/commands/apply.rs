@@ -15,7 +15,7 @@ pub(crate) mod merges;
 mod nodes;
 mod offline_import;
 pub(crate) mod parallel;
-mod placement;
+pub(crate) mod placement;
 mod policy;
 pub(crate) mod retention;
 mod secrets;

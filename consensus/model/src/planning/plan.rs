@@ -299,14 +299,20 @@ fn best_target(
     let fits_beside = |new: TargetId, old: TargetId| {
         if sector.system { !state.exclude_each_other(new, old) } else { state.is_further_place(new, old) }
     };
-    let is_eligible = |id: TargetId| used.iter().all(|old| fits_beside(id, *old)) && placed.takes(sector, id);
+    let is_eligible =
+        |id: TargetId| used.iter().all(|old| fits_beside(id, *old)) && placed.takes_beside(sector, id, used);
     let best = placed.targets.iter().filter(|target| is_eligible(target.id)).min_by_key(|target| {
         let is_out_of_reach = target.reached_by.is_empty() || !placed.answers(target.id);
         let others = used.iter().filter_map(|id| state.targets.get(id));
         let most_shared = others
             .map(|other| *sharing.entry((target.id, other.id)).or_insert_with(|| shared(state, target, other)))
             .max();
-        (is_out_of_reach, !state.is_assigned(&sector.assigned, target.id), most_shared)
+        (
+            is_out_of_reach,
+            placed.is_tight(sector, target.id),
+            !state.is_assigned(&sector.assigned, target.id),
+            most_shared,
+        )
     })?;
     Some(best.id)
 }

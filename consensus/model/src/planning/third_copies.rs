@@ -5,15 +5,14 @@
 //!
 //! `apply` uses [`State::copies_wanted`], so its answers for a feature level must not change between releases.
 
-use std::collections::BTreeSet;
-
 use zoneward_base::ids::{SectorId, TargetId};
 
+use crate::commands::apply::placement::after_notice;
 use crate::health::quotas::TargetOutlook;
 use crate::health::restorable::awaits;
 use crate::health::safety_rating::WEEK_MS;
 use crate::limits::COPIES_MAX;
-use crate::planning::plan::stored_len;
+use crate::planning::plan::{TargetCapacities, queue, stored_len};
 use crate::records::{RawSector, Source, State};
 
 /// The feature level from which a source with default settings goes to every target.
@@ -24,17 +23,19 @@ pub const NOTICE_MS: u64 = WEEK_MS;
 const RESERVE_PARTS: u64 = 10;
 
 impl State {
+    /// True if neither a source's settings nor its user's rights fix its number of copies.
+    pub(crate) fn has_default_copies(&self, source: &Source) -> bool {
+        let is_allowed = self.user_of(source.id).is_none_or(|user| user.rights.copies_max >= COPIES_MAX);
+        source.copies.is_none() && (0..=9).contains(&source.priority) && is_allowed
+    }
+
     /// True if a source's number of copies follows the number of targets.
     pub fn uses_every_target(&self, source: &Source) -> bool {
-        let has_defaults = |source: &Source| {
-            let is_allowed = self.user_of(source.id).is_none_or(|user| user.rights.copies_max >= COPIES_MAX);
-            source.copies.is_none() && (0..=9).contains(&source.priority) && is_allowed
-        };
-        if self.feature_level() < LEVEL || !has_defaults(source) {
+        if self.feature_level() < LEVEL || !self.has_default_copies(source) {
             return false;
         }
         // A removed source takes no settings, so it follows the others.
-        !self.former.contains_key(&source.id) || self.sources.values().any(has_defaults)
+        !self.former.contains_key(&source.id) || self.sources.values().any(|other| self.has_default_copies(other))
     }
 
     /// True if a source gets a third copy by default, now or after the notice.
@@ -45,32 +46,30 @@ impl State {
     /// The third copies that an upgraded zone has announced, if any are to be made.
     pub fn announced_copies(&self) -> Option<AnnouncedCopies<'_>> {
         let from_ms = self.policy.third_copies_from_ms?;
-        let mut announced = AnnouncedCopies { from_ms, bytes: 0, sources: Vec::new() };
-        let mut sectors = BTreeSet::new();
-        for source in self.sources.values().chain(self.former.values()).filter(|source| self.gets_third_copy(source)) {
-            sectors.extend(self.sectors_of_source(source));
-            if self.sources.contains_key(&source.id) {
-                announced.sources.push(source);
-            }
-        }
-        for id in sectors {
-            let stored_on = self.copies.of(id).filter(|copy| copy.is_stored()).map(|copy| copy.target);
-            if self.count_places(stored_on) < usize::from(COPIES_MAX) {
-                announced.bytes += stored_len(self, id);
-            }
-        }
-        if announced.bytes > 0 { Some(announced) } else { None }
+        let bytes = queued_bytes(&after_notice(self)).saturating_sub(queued_bytes(self));
+        let sources = self.sources.values().filter(|source| self.gets_third_copy(source)).collect();
+        if bytes > 0 { Some(AnnouncedCopies { from_ms, bytes, sources }) } else { None }
     }
 
     /// True if a further copy of a sector may use only [`spare_space`]. That of an important source may use all.
     pub(crate) fn lacks_only_third_copy(&self, sector: &RawSector) -> bool {
-        if sector.system || sector.min_priority >= 10 {
+        let stored = self.copies.of(sector.id).filter(|copy| copy.is_stored());
+        self.is_third_copy(sector, stored.map(|copy| copy.target))
+    }
+
+    /// The same, once the sector has copies on these targets.
+    pub(crate) fn is_third_copy(&self, sector: &RawSector, others: impl Iterator<Item = TargetId>) -> bool {
+        if sector.system || sector.min_priority >= 10 || self.count_places(others) < 2 {
             return false;
         }
-        let stored = self.copies.of(sector.id).filter(|copy| copy.is_stored());
         // A copy that replaces one on an evacuated target is no third one.
-        stored.clone().all(|copy| self.stays(copy)) && self.count_places(stored.map(|copy| copy.target)) >= 2
+        self.copies.of(sector.id).filter(|copy| copy.is_stored()).all(|copy| self.stays(copy))
     }
+}
+
+/// The bytes that wait for their upload, to all targets together.
+fn queued_bytes(state: &State) -> u64 {
+    queue::bytes(state, &TargetCapacities::all_present(), |_| true).values().sum()
 }
 
 /// The third copies that wait for the end of the notice.

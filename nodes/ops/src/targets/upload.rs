@@ -1,4 +1,4 @@
-//! Says what a new target will receive.
+//! Says what a target will receive.
 
 use std::collections::BTreeSet;
 
@@ -14,15 +14,13 @@ use crate::text::units::{bytes, show_path};
 /// The most sources that a line names.
 const NAMED_MAX: usize = 3;
 
-/// The size of the upload to a target that was just added, and the sources that it will not get.
+/// The size of the upload to a target that was just added or moved, and the sources that it will not get.
 pub fn preview(zone: &Zone, id: TargetId) -> Vec<Text> {
     let state = zone.state();
     let Some(target) = state.targets.get(&id) else { return Vec::new() };
     let name = &target.name;
-    let mut all_present = TargetCapacities::default();
-    all_present.absent = Some(BTreeSet::new());
     let mut lines = Vec::new();
-    if let Some(len) = queue::bytes(state, &all_present, |_| true).get(&id) {
+    if let Some(len) = queue::bytes(state, &TargetCapacities::all_present(), |_| true).get(&id) {
         lines.push(t!("{} of existing backups will be uploaded to target {name}", bytes(*len)));
         if let Some(free) = zone.target(id).and_then(|target| target.capabilities().free_bytes)
             && free < *len
@@ -43,7 +41,7 @@ pub fn preview(zone: &Zone, id: TargetId) -> Vec<Text> {
     } else {
         t!("{} sources", left_out.len())
     };
-    lines.push(t!("target {name} cannot restore {names} by itself, because their copies stay on the other targets"));
+    lines.push(t!("target {name} cannot restore {names} by itself, because the copies stay on the other targets"));
     if left_out.iter().any(|source| state.copies_wanted(source) < COPIES_MAX) {
         let copies = state.locations_of(&BTreeSet::new()).min(COPIES_MAX.into());
         lines.push(t!("to store more copies: zoneward source set SOURCE --copies {copies}"));

@@ -120,6 +120,9 @@ pub(crate) fn set(g: &GlobalArgs, zone: &mut Zone, a: SetTargetArgs) -> Result<T
     )?;
     if moves && zone.rehearsal().is_none() {
         place::tell(g.out(), zone, id);
+        for line in targets::upload::preview(zone, id) {
+            g.out().say(line);
+        }
     }
     Ok(t!("updated target {target}"))
 }

@@ -99,7 +99,7 @@ fn an_off_site_target_that_comes_fourth_takes_the_place_of_an_on_site_one() {
     let b = two_targets(Bench::new());
     add(&b, "third", &[]);
     night(&b, 3);
-    assert!(add(&b, "fourth", &[]).contains("because their copies stay on the other targets"));
+    assert!(add(&b, "fourth", &[]).contains("because the copies stay on the other targets"));
     assert!(add(&b, "cloud", &OFF_SITE).contains("will be uploaded to target cloud"));
     night(&b, 4);
     assert_eq!(mib_of(&b, ["target", "second", "third", "fourth", "cloud"]), [4, 4, 3, 0, 4]);
@@ -134,10 +134,12 @@ fn third_copies_stay_within_a_quota() {
     night(&b, 3);
     assert_eq!(mib_of(&b, ["target", "second", "cloud"]), [3, 3, 1]);
     assert!(issue(&b, "third-copies-lack-space").is_some());
+    night(&b, 4);
+    assert_eq!(mib_of(&b, ["target", "second", "cloud"]), [4, 4, 1], "the cloud gets no second copy either");
 
     b.expect(0, &["target", "set", "cloud", "--quota", "10MiB"]);
     b.expect(0, &["backup"]);
-    assert_eq!(mib(&b, "cloud"), 3);
+    assert_eq!(mib(&b, "cloud"), 4);
     assert_eq!(issue(&b, "third-copies-lack-space"), None);
 }
 
@@ -179,4 +181,26 @@ fn an_upgraded_zone_makes_none_for_a_source_with_two_copies() {
     assert_eq!(issue(&b, "third-copies-announced"), None);
     night(&b, 3);
     assert_eq!(mib_of(&b, ["target", "second", "cloud"]), [3, 3, 0]);
+}
+
+#[test]
+fn a_removed_source_that_went_without_a_third_copy_is_not_uploaded_later() {
+    let b = two_targets(Bench::new());
+    b.expect(0, &["source", "remove", "src"]);
+    assert!(!add(&b, "cloud", &OFF_SITE).contains("will be uploaded"));
+    b.write("letters/one", "dear");
+    b.expect(0, &["backup", "letters"]);
+    assert_eq!(mib(&b, "cloud"), 0);
+}
+
+#[test]
+fn a_paused_third_target_is_not_called_missing_and_a_new_location_announces_its_upload() {
+    let b = two_targets(Bench::new());
+    add(&b, "third", &[]);
+    b.expect(0, &["target", "pause", "third"]);
+    let said = night(&b, 3) + &b.expect(0, &["status", "--all"]);
+    assert!(!said.contains("too few targets"), "{said}");
+
+    add(&b, "fourth", &[]);
+    b.says(0, &["target", "set", "fourth", "--domain", "cloud"], "will be uploaded to target fourth");
 }

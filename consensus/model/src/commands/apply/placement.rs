@@ -4,9 +4,9 @@
 //! [assigned targets](crate::planning::assigned_targets) of all sources that need it. The planner then makes the missing
 //! copies. A lower goal deletes none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_base::ids::{SectorId, SourceId, TargetId};
+use zoneward_base::ids::{NodeId, SectorId, SourceId, TargetId};
 
 use crate::commands::Command;
 use crate::commands::apply::{StateChange, StateRow};
@@ -28,7 +28,12 @@ impl Before {
     /// `None` if the command cannot change a goal.
     pub fn of(state: &State, command: &Command) -> Option<Self> {
         let placed = match command {
-            Command::AddTarget { target, .. } | Command::EditTarget { target, domain: Some(_), .. } => Some(*target),
+            Command::AddTarget { target, .. } => Some(*target),
+            Command::EditTarget { target, domain: Some(domain), .. }
+                if state.targets.get(target).is_some_and(|known| known.domain.as_ref() != Some(domain)) =>
+            {
+                Some(*target)
+            }
             Command::Upgrade { .. }
             | Command::EditTarget { .. }
             | Command::RemoveTarget { .. }
@@ -44,8 +49,12 @@ impl Before {
             | Command::Adopt { .. } => None,
             _ => return None,
         };
+        Some(Self::now(state, placed))
+    }
+
+    fn now(state: &State, placed: Option<TargetId>) -> Self {
         let copies = all_sources(state).map(|source| (source.id, state.copies_wanted(source))).collect();
-        Some(Self { level: state.feature_level(), copies, placed })
+        Self { level: state.feature_level(), copies, placed }
     }
 
     fn copies_of(&self, state: &State, source: &Source) -> u8 {
@@ -62,6 +71,7 @@ pub(super) fn update(change: &mut StateChange<'_>, before: &Before) {
         return;
     }
     update_notice(change, before);
+    record_refusal(change);
     let state = &*change.state;
     let assigned =
         BTreeMap::from_iter(all_sources(state).filter_map(|source| Some((source.id, assign(state, source, before)?))));
@@ -70,6 +80,35 @@ pub(super) fn update(change: &mut StateChange<'_>, before: &Before) {
         change.rows.insert(StateRow::Policy);
     }
     update_sectors(change, before);
+}
+
+/// The state as it would be if the notice of third copies ended now.
+pub(crate) fn after_notice(state: &State) -> State {
+    let mut after = state.clone();
+    let now = state.policy.third_copies_from_ms.unwrap_or(0);
+    let rows = &mut BTreeSet::new();
+    let mut change = StateChange { state: &mut after, rows, now, node: NodeId([0; 16]), index: 0, lease: None };
+    update(&mut change, &Before::now(state, None));
+    after
+}
+
+/// Gives two copies to the removed sources that could have a third now, and go without because all others do. Otherwise
+/// the next new source would begin their upload unannounced.
+fn record_refusal(change: &mut StateChange<'_>) {
+    let state = &*change.state;
+    if state.policy.third_copies_from_ms.is_some() {
+        return;
+    }
+    let is_refused = |source: &&Source| {
+        let has_third_location = state.locations_of(&source.targets) >= usize::from(COPIES_MAX);
+        state.has_default_copies(source) && has_third_location && !state.uses_every_target(source)
+    };
+    for id in Vec::from_iter(state.former.values().filter(is_refused).map(|source| source.id)) {
+        if let Some(source) = change.state.former.get_mut(&id) {
+            source.copies = Some(source.copies_configured());
+            change.rows.insert(StateRow::Former(id));
+        }
+    }
 }
 
 /// Begins the notice of third copies with the upgrade, and ends it when its time has passed.

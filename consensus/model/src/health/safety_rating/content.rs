@@ -188,7 +188,8 @@ impl<'a> ZoneContent<'a> {
     fn room(&self, state: &State, sector: SectorId) -> u64 {
         let mut used: Vec<TargetId> = self.staying(state, sector).collect();
         let before = used.len();
-        for target in state.usable_targets().filter(|target| state.stays_on(sector, target.id)) {
+        // A paused target needs no other one in its place.
+        for target in state.targets.values().filter(|target| state.stays_on(sector, target.id)) {
             if used.iter().all(|other| state.is_further_place(target.id, *other)) {
                 used.push(target.id);
             }

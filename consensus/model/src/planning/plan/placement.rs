@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{SectorId, TargetId};
 
 use crate::health::quotas::{ReportedTerms, outlook};
+use crate::limits::COPIES_MAX;
 use crate::planning::third_copies::spare_space;
 use crate::records::{Copy, CopyState, RawSector, SectorPlacement, State, TargetRecord};
 
@@ -28,6 +29,11 @@ pub struct TargetCapacities {
 }
 
 impl TargetCapacities {
+    /// For a forecast, which also counts the copies to targets that are offline now.
+    pub fn all_present() -> Self {
+        Self { absent: Some(BTreeSet::new()), ..Self::default() }
+    }
+
     /// Limits a target to sectors of this length.
     pub fn at_most(&mut self, target: TargetId, len: u64) {
         let longest = self.longest.entry(target).or_insert(len);
@@ -146,7 +152,7 @@ impl<'a> PlacementView<'a> {
     pub fn add_owed(&self, sector: &RawSector, used: &mut Vec<TargetId>) -> Vec<TargetId> {
         let mut owed = Vec::new();
         for target in self.targets.iter().map(|target| target.id) {
-            if self.state.is_owed(&sector.assigned, target, used) && self.takes(sector, target) {
+            if self.state.is_owed(&sector.assigned, target, used) && self.takes_beside(sector, target, used) {
                 used.push(target);
                 owed.push(target);
             }
@@ -182,15 +188,28 @@ impl<'a> PlacementView<'a> {
         if sector.system {
             return true;
         }
-        if self.state.lacks_only_third_copy(sector) {
-            let mut spare = self.spare.borrow_mut();
-            let spare = spare.entry(target).or_insert_with(|| self.takes.spare_space(self.state, target));
-            if stored_len(self.state, sector.id) > *spare {
-                return false;
-            }
+        if self.state.lacks_only_third_copy(sector) && !self.fits_as_third(sector, target) {
+            return false;
         }
         self.state.is_chosen(&sector.targets, target)
             && self.of(sector).iter().all(|copy| self.takes.fits(target, copy.stored_len))
+    }
+
+    /// Like [`Self::takes`], once the sector has its copies on the `used` targets.
+    pub fn takes_beside(&self, sector: &RawSector, target: TargetId, used: &[TargetId]) -> bool {
+        let is_third = self.state.is_third_copy(sector, used.iter().copied());
+        self.takes(sector, target) && (!is_third || self.fits_as_third(sector, target))
+    }
+
+    /// True if a copy on this target would have to be left out as a third one, so that another should get the second.
+    pub fn is_tight(&self, sector: &RawSector, target: TargetId) -> bool {
+        !sector.system && sector.copies_wanted >= COPIES_MAX && !self.fits_as_third(sector, target)
+    }
+
+    fn fits_as_third(&self, sector: &RawSector, target: TargetId) -> bool {
+        let mut spare = self.spare.borrow_mut();
+        let spare = spare.entry(target).or_insert_with(|| self.takes.spare_space(self.state, target));
+        stored_len(self.state, sector.id) <= *spare
     }
 
     /// True if a target can take these sectors, and keep space for the next backups.

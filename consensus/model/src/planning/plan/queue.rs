@@ -60,11 +60,16 @@ fn destinations(state: &State, placed: &PlacementView<'_>, sector: &RawSector) -
     }
     for _ in state.count_places(used.iter().copied())..usize::from(sector.copies_wanted) {
         let free = placed.targets.iter().filter(|t| used.iter().all(|id| state.is_further_place(t.id, *id)));
-        let best = free.filter(|t| placed.takes(sector, t.id)).min_by_key(|target| {
+        let best = free.filter(|t| placed.takes_beside(sector, t.id, &used)).min_by_key(|target| {
             let is_absent = !placed.answers(target.id);
             let others = used.iter().filter_map(|id| state.targets.get(id));
             let most_shared = others.map(|other| shared(state, target, other)).max();
-            (is_absent, !state.is_assigned(&sector.assigned, target.id), most_shared)
+            (
+                is_absent,
+                placed.is_tight(sector, target.id),
+                !state.is_assigned(&sector.assigned, target.id),
+                most_shared,
+            )
         });
         let Some(target) = best else { break };
         used.push(target.id);

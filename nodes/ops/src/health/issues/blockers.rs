@@ -1,6 +1,6 @@
 //! Problems that a backup would repair, while another problem blocks that backup.
 
-use zoneward_model::health::safety_rating::{AffectedSources, RatingCause};
+use zoneward_model::health::safety_rating::{AffectedSources, RatingCause, SpareTarget};
 use zoneward_model::records::RefusedSource;
 
 use super::{HealthIssue, HealthIssueKind};
@@ -34,6 +34,10 @@ fn hinders(by: &HealthIssue, issue: &HealthIssue) -> bool {
         Level(OneDisk { source, .. }) => {
             matches!(&by.kind, Level(Refused { source: own, code, .. }) if covers(own, source) && !may_be_gone(*code))
         }
+        Level(
+            RatingCause::CopiesMissing { too_few_targets: false, .. }
+            | RatingCause::OneSite { spare: Some(SpareTarget::NextBackup), .. },
+        ) => matches!(by.kind, HealthIssueKind::ThirdCopiesLackSpace { .. }),
         HealthIssueKind::BackupCut {} => stops_all(&by.kind),
         HealthIssueKind::Backlog { .. } => {
             stops_all(&by.kind) || matches!(by.kind, Level(Refused { .. })) && by.subject == issue.subject
