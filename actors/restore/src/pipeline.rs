@@ -104,6 +104,15 @@ impl<'a> Safeguards<'a> {
         Ok(Self { foreign, fetched, owners, closed_parents, torn })
     }
 
+    /// For a folder that a program is to use. If its stored parents let one group in, it stays open to that group.
+    pub fn for_live_use(mut self) -> Self {
+        if let Some(closed) = &mut self.closed_parents {
+            // Nobody else can give a folder to any group.
+            closed.may_regroup = rustix::process::geteuid().is_root();
+        }
+        self
+    }
+
     /// Gives a stored folder above the stream its owner on this system.
     pub fn pass_above(&mut self, folder: &mut ParentFolder) -> Result<(), CatalogError> {
         self.owners.pass_above(folder)

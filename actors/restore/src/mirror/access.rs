@@ -95,7 +95,7 @@ impl MirrorAccess {
             Placement::Elsewhere { top: self.folder.clone(), around, stored_parents: Box::new(stored_parents) }
         };
         let foreign = ForeignParts::all_if(!self.as_stored, b"");
-        Safeguards::new(foreign, Vec::new(), owners, placement, TornFiles::only_named(b""))
+        Ok(Safeguards::new(foreign, Vec::new(), owners, placement, TornFiles::only_named(b""))?.for_live_use())
     }
 }
 

@@ -22,6 +22,7 @@ use crate::tree::{Branch, ancestors, below};
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 const ENTER: u32 = 0o111;
+const SET_GID: u32 = 0o2000;
 
 /// The users who can enter a folder, besides its owner. The narrowest comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,11 +100,13 @@ pub(crate) struct ClosedParents {
     kept: Vec<(Vec<u8>, Audience)>,
     /// The number of entries that lost a permission.
     pub restricted: u64,
+    /// The top may get the group that its stored parent lets in, so that a program of that group can still use it.
+    pub may_regroup: bool,
 }
 
 impl ClosedParents {
     pub fn new(top: PathBuf, outer: Audience) -> Self {
-        Self { top, outer, kept: Vec::new(), restricted: 0 }
+        Self { top, outer, kept: Vec::new(), restricted: 0, may_regroup: false }
     }
 
     pub fn pass(&mut self, wish: &mut WantedEntry) {
@@ -123,6 +126,17 @@ impl ClosedParents {
                 let limit = limit.and(Audience::of(mode, entry.meta.gid));
                 return self.kept.push((entry.path.clone(), limit.unenforced_in(&folder)));
             }
+        }
+        if let Audience::Group(gid) = limit
+            && self.may_regroup
+            && gid != entry.meta.gid
+            && entry.meta.mode & OTHERS != 0
+            && entry.meta.mode & SET_GID == 0
+            && !has_access_list(entry)
+        {
+            // That group's members had the permissions of others.
+            entry.meta.mode &= !GROUP | ((entry.meta.mode & OTHERS) << 3);
+            entry.meta.gid = gid;
         }
         let denied = match limit {
             Audience::Everybody => 0,

@@ -125,3 +125,23 @@ fn a_torn_file_is_named_although_the_daemon_has_fetched_it() {
     house.fails(ATTIC, &["mirror", "update"], 0, "vault: this file changed during its backup");
     house.fails(ATTIC, &["mirror", "ls"], 0, "may be corrupt: 1");
 }
+
+#[test]
+fn a_mirror_stays_open_to_the_group_that_the_folder_above_its_source_lets_in() {
+    if !rustix::process::geteuid().is_root() {
+        return zoneward_support::skip("only root can give a folder to any group");
+    }
+    let house = House::new(2);
+    for open in [house.path(""), house.path("attic"), house.folder(NAS)] {
+        set_mode(open, 0o755);
+    }
+    std::os::unix::fs::chown(house.path("nas"), None, Some(33)).unwrap();
+    set_mode(house.path("nas"), 0o750);
+    house.write(NAS, "book", "for the web server");
+    house.ok(NAS, &["backup"]);
+    house.catch_up(ATTIC, NAS);
+    house.add(&[]);
+    let top = house.folder(ATTIC).metadata().unwrap();
+    assert_eq!((top.mode() & 0o777, top.gid()), (0o750, 33));
+    assert_eq!(house.mirror(ATTIC, &["update"])["mirrors"][0]["changed"], false);
+}
