@@ -122,14 +122,15 @@ fn row(table: &str, key: &str, value: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_previous_release_is_refused_by_the_version_once_the_level_has_risen() {
+fn release_0_5_is_refused_by_the_version_once_the_level_has_risen() {
     let mut store = Store::open_on(Trial::default()).unwrap();
     let mut versions = std::collections::BTreeSet::new();
     for command in s::story() {
         drop(propose(&mut store, &command));
         let read = store.ledger.db.begin_read().unwrap();
         let stored = read.open_table(META).unwrap().get("schema").unwrap().unwrap().value().to_vec();
-        let level = store.state().feature_level().to_string();
+        // From level 6 on, a release reads the zone's level, so the version need not rise any more.
+        let level = u64::from(store.state().feature_level()).min(SCHEMA).to_string();
         assert_eq!(checksums::unseal("meta", b"schema", &stored).unwrap().0, level.as_bytes());
         versions.insert(level);
     }

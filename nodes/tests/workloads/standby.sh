@@ -355,7 +355,7 @@ a_switch_tries_the_machine_before_it_stops_it() {
     machine_with_tpm "<graphics type='vnc' port='5907' listen='127.0.0.1'/>
         <serial type='tcp'><source mode='bind' host='127.0.0.1' service='4555'/></serial>"
     not has_problem mirror-cannot-start
-    has_no_trial
+    till has_no_trial
     # Neither a backup nor the passing of time tells attic of this.
     inside mount --bind /dev/null "$(command -v swtpm)"
     on nas

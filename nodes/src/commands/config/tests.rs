@@ -165,7 +165,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "retention",
         "auto_prune=prune keep_moments_s=keep-moments grace_s=grace",
         "schedules conditions pause limits audits names retention source_retention keeps_whole_checkpoints former \
-         maintenance store",
+         assigned_targets third_copies_from_ms maintenance store",
     );
     has_fields::<retention_policy::RetentionPolicy>(
         "retention",

@@ -463,7 +463,7 @@ fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
     // These name sources, devices, targets, accounts, tokens, or things of Zoneward itself.
     let harmless = "path node target device off targets devices actor chore version schedule channel standing phase showed \
                     account address option aside disk bucket found tested part name id label scopes checkpoints \
-                    same_place_as outer";
+                    same_place_as outer paths";
     for kind in kinds() {
         let issue = HealthIssue::new(kind, Subject::Zone).without_details("");
         let is_in_the_list = !include_str!("../../../../../docs/dev/troubles.md")
