@@ -187,10 +187,10 @@ fn an_upgraded_zone_makes_none_for_a_source_with_two_copies() {
 fn a_removed_source_that_went_without_a_third_copy_is_not_uploaded_later() {
     let b = two_targets(Bench::new());
     b.expect(0, &["source", "remove", "src"]);
-    assert!(!add(&b, "cloud", &OFF_SITE).contains("will be uploaded"));
+    assert!(!add(&b, "third", &[]).contains("will be uploaded"));
     b.write("letters/one", "dear");
     b.expect(0, &["backup", "letters"]);
-    assert_eq!(mib(&b, "cloud"), 0);
+    assert_eq!(mib(&b, "third"), 0);
 }
 
 #[test]
