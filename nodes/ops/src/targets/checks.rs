@@ -119,6 +119,10 @@ impl TargetTestRun<'_> {
     fn probe(&self, target: &dyn Target) -> Result<(), ZoneError> {
         let probe = TargetProbe::of(self.zone, target, self.test.size);
         for step in self.test.steps {
+            // A recovery never goes through another node, which shows only this zone's files.
+            if *step == ProbeStep::Recover && target.connection().through().is_some() {
+                continue;
+            }
             self.step(*step, || probe.run(*step))?;
         }
         Ok(())

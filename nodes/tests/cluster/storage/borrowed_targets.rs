@@ -118,13 +118,14 @@ fn a_lent_disk_comes_before_a_bucket_unless_the_device_stands_in_another_house()
     until("both devices reach the bucket", || both_reach_it().then_some(()));
     // The zone's key decides where a file is interrupted, so the content may fill one sector or two.
     let has_content = || bucket.files().iter().flat_map(fs::metadata).map(|m| m.len()).sum::<u64>() > 1_000_000;
-    let dir = source(&zone, 1_000_000);
+    source(&zone, 1_000_000);
     zone.ok(1, &["backup"]);
     assert!(!has_content());
 
     zone.ok(1, &["node", "set", "laptop", "--domain", "office"]);
-    write_file(&dir.join("b"), noise(2, 1_000_000));
-    zone.ok(1, &["backup"]);
+    // The first source stays on its target.
+    write_file(&zone.path("photos/b"), noise(2, 1_000_000));
+    zone.ok(1, &["backup", zone.path("photos").to_str().unwrap(), "--copies", "1"]);
     assert!(has_content());
 }
 
