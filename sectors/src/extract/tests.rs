@@ -249,7 +249,10 @@ fn an_acl_and_the_mode_agree() {
 #[test]
 fn no_access_list_is_inherited() {
     let y = yard();
-    let set = rustix::fs::setxattr(&y.dest, "system.posix_acl_default", &acl(), rustix::fs::XattrFlags::empty());
+    let mut inherited = acl();
+    // The owner's entry. Only root could use a new folder that it may not enter.
+    inherited[6] = 7;
+    let set = rustix::fs::setxattr(&y.dest, "system.posix_acl_default", &inherited, rustix::fs::XattrFlags::empty());
     if set.is_err() {
         zoneward_support::skip("no ACLs here");
         return;

@@ -129,6 +129,15 @@ fn change_something(b: &Bench, dice: &[u8]) -> std::io::Result<()> {
     }
 }
 
+/// True if the test is to be skipped.
+fn lacks_python() -> bool {
+    let is_missing = Program::new("python3").arg("--version").output().is_err();
+    if is_missing {
+        zoneward_support::skip("python3 is not installed");
+    }
+    is_missing
+}
+
 #[ignore = "slow"]
 #[test]
 fn after_random_changes_a_backup_by_events_equals_a_scan() {
@@ -232,6 +241,9 @@ fn a_backup_scans_whenever_the_events_are_in_doubt() {
 
 #[test]
 fn a_backup_by_events_has_the_output_of_its_command_and_the_writes_through_a_map() {
+    if lacks_python() {
+        return;
+    }
     let b = Bench::new();
     let silent = silent_file(&b, "silent");
     b.write("src/mapped", "old");
@@ -279,6 +291,9 @@ fn our_own_work_in_a_source_raises_no_hints() {
 
 #[test]
 fn a_backup_leaves_the_locks_of_a_followers_copy_alone() {
+    if lacks_python() {
+        return;
+    }
     let b = Bench::new();
     b.write("src/db", "pages");
     let mut w = Watched::new(&b, &["src"]);

@@ -78,7 +78,7 @@ fn settings_and_targets_from_after_the_last_backup_come_back_and_a_burnt_target_
     let owner = Owner::new();
     owner.b.expect(0, &["schedule", "set", "weekly", "--cron", "0 3 * * 0"]);
     owner.b.expect(0, &["target", "add", "three", "--name", "three"]);
-    owner.b.expect(0, &["source", "set", "src", "--before", "touch ran"]);
+    owner.b.expect(0, &["source", "set", "src", "--before", "true ran"]);
     assert!(!owner.b.expect(0, &["status"]).contains("not stored on any target yet"));
     owner.lose();
     owner.away("three");
@@ -90,7 +90,7 @@ fn settings_and_targets_from_after_the_last_backup_come_back_and_a_burnt_target_
     owner.b.says(2, &["recover", "--give-up", "four"], "ZW-1610");
     let source = owner.b.arg("src");
     owner.b.says(4, &["backup", &source], "source allow");
-    owner.b.says(0, &["recover", "--rest", &source], "--before touch ran");
+    owner.b.says(0, &["recover", "--rest", &source], "--before true ran");
     owner.b.says(3, &["backup", &source], "done in");
     assert_eq!(owner.b.status()["not_back"], serde_json::json!(["not-back/three#target"]));
     owner.b.says(0, &["recover", "--give-up", "three"], "nothing is left");
