@@ -1,5 +1,5 @@
 #!/bin/bash
-# newcomer.sh root|nobody: runs the README's test command as on a fresh machine. It gets none of CI's variables, and only
+# newcomer.sh root|nobody [FILTER]: runs the README's test command as on a fresh machine. It gets none of CI's variables, and only
 # the programs that every Debian system has, with Rust and a C compiler. Needs root, and the finished test build.
 set -euo pipefail
 user=$1
@@ -15,6 +15,9 @@ mkdir "$work/bin"
 install -d -o "$user" "$work/home"
 mapfile -t base < <(dpkg-query -Wf '${Priority} ${Package}\n' | sed -n 's/^required //p')
 dpkg -L "${base[@]}" | grep -E '^(/usr)?/s?bin/[^/]+$' | xargs ln -sft "$work/bin"
+# Tests also look for servers in /usr/sbin, so that folder is replaced.
+mkdir "$work/sbin"
+dpkg -L "${base[@]}" | grep -E '^(/usr)?/sbin/[^/]+$' | xargs cp -aft "$work/sbin"
 for tool in cargo rustc cc as ld ar; do ln -sf "$(command -v "$tool")" "$work/bin/"; done
 
 if [ "$user" != root ]; then
@@ -40,8 +43,9 @@ unshare --mount bash -euc '
     mkdir -p "${folders[at]}"
     mount --rbind "$work/$at" "${folders[at]}"
   done
+  mount --bind "$work/sbin" /usr/sbin
   cd "${folders[0]}"
   exec setpriv --reuid "$user" --regid "$(id -g "$user")" --clear-groups "${@:7}"
 ' - "$user" "$work" "$PWD" "$target" "$cargo_home" "$rustup_home" \
   env -i PATH="$work/bin" HOME="$work/home" CARGO_HOME="$cargo_home" RUSTUP_HOME="$rustup_home" CARGO_TARGET_DIR="$target" \
-  "${command[@]}" --no-fail-fast
+  "${command[@]}" --no-fail-fast "${@:2}"
