@@ -103,8 +103,12 @@ impl World {
             first.propose(1000, &command).await.unwrap();
         }
         first.propose(1000, &zone::add_node(1)).await.unwrap();
-        let level = if self.old_nodes().is_empty() { LEVEL } else { PREVIOUS_LEVEL };
-        first.propose(1000, &first.view().upgrade(level)).await.unwrap();
+        // The other zones with old nodes stay at the level at which a log begins, as those of release 0.5.0 do.
+        if self.old_nodes().is_empty() {
+            first.propose(1000, &first.view().upgrade(LEVEL)).await.unwrap();
+        } else if self.plan.story == Story::Releases {
+            first.propose(1000, &first.view().upgrade(PREVIOUS_LEVEL)).await.unwrap();
+        }
         for id in 2..=size {
             self.start(id).await;
             first.propose(1000, &zone::add_node(id)).await.unwrap();
