@@ -33,9 +33,6 @@ PATTERNS: dict[str, tuple[Harm, list[int]]] = {
     "cut to nothing": (files.cut_to_nothing, [25, 25, 25]),
     "2 % a day for two weeks": (files.in_place, [2] * 14),
 }
-# The changes that are still taken for an attack, with the extension of the files. With link-time optimisation, a static
-# library keeps its first bytes, and compressed data takes the place of its code. No checksum tells that from ciphertext.
-FALSE_ALARMS = {"programs_are_rebuilt": ".a"}
 # A zone believes a later date only after a restart of its computer.
 # The program `faketime` fails if an earlier process with its id has left a semaphore. Its library does not.
 ON_DAY = """mount --bind boot-id /proc/sys/kernel/random/boot_id
@@ -179,8 +176,6 @@ def everyday(pc: Computer, random: Random, change: Callable[[Random, Path, files
     touched = read_all(pc.folder).items() ^ good.items()
     name = change.__name__.replace("_", " ")
     print(f"| {name} | {alarms.count(True)} | {ruined} | {alarms.count(False)} | {len(touched)} |")
-    if change.__name__ in FALSE_ALARMS:
-        return all(path.suffix == FALSE_ALARMS[change.__name__] for path, _ in touched)
     return True not in alarms and ruined == 0 and not touched
 
 

@@ -209,6 +209,22 @@ fn what_decompresses_is_sound_under_any_name_and_with_padding() {
 }
 
 #[test]
+fn a_static_library_is_verified_if_its_compressed_code_explains_all_its_noise() {
+    let header = [&b"!<arch>\n"[..], &table(1, 600)].concat();
+    let code = table(2, 40_000);
+    for stream in [zstd::encode_all(&code[..], 3).unwrap(), zlib(&code)] {
+        let good = [&header[..], &stream, b"x\x9c is no stream", &stream, &table(3, 900)].concat();
+        assert_eq!(ContentProfile::of(b"libm.a", &good, true).kind, ContentKind::Verified);
+        for at in [100, header.len(), header.len() + stream.len() / 2, good.len() - 400] {
+            let mut damaged = good.clone();
+            damaged[at..][..256].copy_from_slice(&noise(4, 256));
+            assert_eq!(ContentProfile::of(b"libm.a", &damaged, true).kind, ContentKind::Known, "{at}");
+        }
+    }
+    assert_eq!(ContentProfile::of(b"libm.a", &header, true).kind, ContentKind::Known, "nothing in it has a check");
+}
+
+#[test]
 fn data_after_the_end_of_a_format_is_no_fault() {
     let pdf = [&b"%PDF-1.7\nstream\n"[..], &zlib(&prose(1, 9000)), b"\nendstream\nstartxref\n120\n%%EOF\n"].concat();
     for good in [gzip(&prose(1, 9000)), zip(&prose(1, 9000)), jpeg(1, 9000), pdf] {

@@ -156,11 +156,7 @@ pub(super) fn with_signature(content: &[u8], is_whole: bool) -> Option<ContentKi
             let (unread, buffered) = decoder.into_parts();
             Ok(unread.len() + buffered.len())
         }),
-        (ZSTD, checked_by(4, 0x04), |input, output| {
-            let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?.single_frame();
-            output.drain(&mut decoder)?;
-            Ok(decoder.finish().len())
-        }),
+        (ZSTD, checked_by(4, 0x04), zstd_frame),
         (LZ4, checked_by(4, 0x04), |mut input, output| {
             output.drain(&mut lz4_flex::frame::FrameDecoder::new(&mut input))?;
             Ok(input.len())
@@ -168,6 +164,41 @@ pub(super) fn with_signature(content: &[u8], is_whole: bool) -> Option<ContentKi
     ];
     let (signature, integrity, decoder) = formats.into_iter().find(|(signature, ..)| content.starts_with(signature))?;
     all_streams(content, signature, integrity, decoder).ok()?.then_some(Verified)
+}
+
+/// Verifies a static library that was built for link-time optimisation. Its objects hold streams of zstd or zlib in
+/// place of code, so it keeps its header and becomes more random, as if it had been encrypted.
+pub(super) fn static_library(content: &[u8], is_whole: bool) -> Option<ContentKind> {
+    if !is_whole {
+        return None;
+    }
+    let mut output = Output::new(Integrity::Checked);
+    let mut stream_end = 0;
+    for at in memchr::memchr2_iter(ZSTD[0], 0x78, content) {
+        let decoder: Decoder = match &content[at..] {
+            _ if at < stream_end => continue,
+            [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..] => zlib,
+            rest if rest.starts_with(ZSTD) => zstd_frame,
+            _ => continue,
+        };
+        let left = match decode(decoder, &content[at..], &mut output) {
+            Ok(left) => left,
+            // The two bytes that begin a stream of zlib also occur in tables.
+            Err(_) if content[at] == 0x78 && output.len <= OUTPUT_MAX => continue,
+            Err(_) => return None,
+        };
+        if !is_structured(&content[stream_end..at]) {
+            return None;
+        }
+        stream_end = content.len() - left;
+    }
+    (stream_end > 0 && is_structured(&content[stream_end..])).then_some(Verified)
+}
+
+fn zstd_frame(input: &[u8], output: &mut Output) -> io::Result<usize> {
+    let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?.single_frame();
+    output.drain(&mut decoder)?;
+    Ok(decoder.finish().len())
 }
 
 /// The formats without a signature. Each decoder fails at once if the header does not fit.

@@ -25,7 +25,7 @@ pub(super) const SQLITE: &[u8] = b"SQLite format 3\0";
 /// Takes the beginning of a file, and whether that is all of it. Returns `None` if it cannot tell.
 type Verifier = fn(&[u8], bool) -> Option<ContentKind>;
 
-const FORMATS: [(&[u8], Verifier); 14] = [
+const FORMATS: [(&[u8], Verifier); 15] = [
     (b"\xff\xd8\xff", jpeg),
     (b"\x89PNG", png),
     (b"PK\x03\x04", zip),
@@ -40,6 +40,7 @@ const FORMATS: [(&[u8], Verifier); 14] = [
     (b"ID3", mp3),
     (b"\xff\xfb", mp3),
     (SQLITE, sqlite),
+    (b"!<arch>\n", unpack::static_library),
 ];
 
 pub(crate) fn is_possible(head: &[u8]) -> bool {
