@@ -13,6 +13,9 @@ use crate::planning::backup_queue::{self, CheckpointOpening, FitnessLookup, Node
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, CheckpointState, RefusedSource, Source, State, Task, TaskState};
 
+/// The feature level from which `apply` refuses to store a prune that [awaits a retry](State::awaits_retry).
+pub(crate) const RETRY_LEVEL: u32 = 7;
+
 /// Why no checkpoint of a source can begin now.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum CheckpointObstacle<'a> {
@@ -84,6 +87,22 @@ impl State {
 
     pub fn pruning(&self) -> Option<&Checkpoint> {
         self.rewriting().filter(|c| c.is_prune())
+    }
+
+    /// True if a prune must not be stored yet, because a packer is trying a stopped backup again, and has sealed nothing
+    /// so far. A packer at work keeps its old chain, and with it the sectors that the prune frees. If it has stopped for
+    /// lack of space, it would then never get any.
+    pub(crate) fn awaits_retry(&self, prune: &Checkpoint) -> bool {
+        let Some(rewrite) = &prune.rewrite else { return false };
+        let is_replaced = |task: &Task| rewrite.chains.iter().any(|chain| chain.old.first() == task.layers.first());
+        let is_retried = |backup: &Checkpoint| {
+            let has_sealed =
+                |since_ms| self.sectors.of(backup.id).any(|it| it.is_sealed() && it.created_ms >= since_ms);
+            self.leases.values().any(|lease| lease.packs(backup.id) && !has_sealed(lease.since_ms))
+        };
+        self.running_all().into_iter().any(|backup| {
+            backup.rewrite.is_none() && backup.interrupted && backup.tasks.iter().any(is_replaced) && is_retried(backup)
+        })
     }
 
     /// Why no checkpoint of this source can begin now; `None` if one can.

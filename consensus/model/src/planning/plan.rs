@@ -188,7 +188,7 @@ fn packs(state: &State, checkpoint: &Checkpoint, limit: usize, out: &mut Vec<Wor
     let running = checkpoint.tasks.iter().filter(|task| task.state == TaskState::Running);
     let mut sources: Vec<SourceId> = running.map(|task| task.source).collect();
     sources.sort_by_key(|id| (Reverse(state.sources.get(id).map(|source| source.priority)), *id));
-    if sources.is_empty() {
+    if sources.is_empty() && !state.awaits_retry(checkpoint) {
         out.push(Work::StoreCheckpoint { checkpoint: checkpoint.id });
     }
     for source in sources.into_iter().take(limit) {

@@ -53,7 +53,8 @@ fn house() -> State {
 
 /// The house after a recovery as the NAS, without the disk.
 fn after_fire() -> (State, DeviceRecords) {
-    let (mut state, mut records) = (house(), DeviceRecords::default());
+    let mut state = house();
+    let mut records = DeviceRecords::default();
     for (id, loss) in after_recovery((&state, &records.clone()), (HEIR, Some(NAS)), &BTreeSet::new(), &BTreeSet::new())
     {
         records.loss_mut(id).merge(loss);
@@ -182,7 +183,8 @@ fn a_mirror_needs_its_path_signed_by_a_device_that_has_left() {
 
 #[test]
 fn a_source_is_unrestored_from_its_move_until_it_is_settled_or_backed_up() {
-    let (mut state, mut records) = (house(), DeviceRecords::default());
+    let mut state = house();
+    let mut records = DeviceRecords::default();
     *records.loss_mut(NAS) = DeviceLoss { incoming_heir: Some(HEIR), ..DeviceLoss::of(&state, NAS) };
     join(&mut state, HEIR, "new");
     assert_eq!(unrestored_by(&state, &records), [].into());

@@ -14,7 +14,7 @@ use super::{ApplyResult, Refusal, StateChange, StateRow, leases, parallel};
 use crate::commands::Command;
 use crate::commands::apply::retention::{abandoned, rewrites};
 use crate::limits::{WARNINGS_MAX, WHY_LEN_MAX};
-use crate::planning::parallel::CheckpointObstacle;
+use crate::planning::parallel::{CheckpointObstacle, RETRY_LEVEL};
 use crate::planted::{Bug, planted};
 use crate::records::{
     Checkpoint, CheckpointKind, CheckpointState, Head, Layer, RefusedSource, SectorState, SourceSkip, State, Task,
@@ -312,6 +312,9 @@ pub fn store(change: &mut StateChange<'_>, id: CheckpointId) -> ApplyResult {
     let checks_copies = change.state.feature_level() >= redundancy::LEVEL;
     if checks_copies && !redundancy::missing_copies(change.state, checkpoint).is_empty() {
         return Err(Refusal::State("a sector of the checkpoint"));
+    }
+    if change.state.feature_level() >= RETRY_LEVEL && change.state.awaits_retry(checkpoint) {
+        return Err(Refusal::State("the checkpoint"));
     }
     if change.state.is_parallel() {
         crate::commands::apply::sources::journals::finish(change, id);

@@ -198,6 +198,30 @@ fn forgetting_and_pruning_free_space_beside_an_open_checkpoint() {
 }
 
 #[test]
+fn a_prune_is_stored_between_two_tries_of_a_backup_that_lacks_space() {
+    let mut state = parallel();
+    let upgrade = state.upgrade(RETRY_LEVEL);
+    s::all_done(&mut state, &[upgrade]);
+    begin(&mut state, 1, 1, true);
+    end(&mut state, 1, 1);
+    let work = vec![Work::Pack { checkpoint: s::checkpoint(2), source: s::source(1) }];
+    let claim = Command::Claim { incarnation: 1, work };
+    s::all_done(&mut state, &[open(2, 1), claim.clone()]);
+    let epoch = state.revision;
+    s::all_done(&mut state, &[Command::EndLease { epoch }, rewrite(3)]);
+    pack(&mut state, 3, 1, true, &[]);
+    s::all_done(&mut state, &[s::rebase(3, 1, &[1], &[3]), s::finish_task(3, 1), claim]);
+    let store = Work::StoreCheckpoint { checkpoint: s::checkpoint(3) };
+    assert!(!plan(&state).contains(&store) && refusal(&state, 1, &s::store(3)).is_some());
+
+    let epoch = state.revision;
+    s::all_done(&mut state, &[Command::EndLease { epoch }]);
+    assert!(plan(&state).contains(&store));
+    s::all_done(&mut state, &[s::store(3)]);
+    assert!(!state.sectors.contains_key(&s::sector(1)));
+}
+
+#[test]
 fn the_files_of_an_overtaken_checkpoint_that_is_given_up_wait_for_the_newest_head() {
     for (is_overtaken, waits_for) in [(false, None), (true, Some(2))] {
         let mut state = crate::planning::backup_queue::tests::zone(&[(1, 1), (2, 2)]);
