@@ -13,8 +13,11 @@ use zoneward_model::planning::plan::plan;
 
 use super::{Bench, Running, first_line};
 
-/// The longest wait for the work that follows a command. That for a target which is away never ends.
-const REMAINING_WORK: Duration = Duration::from_secs(5);
+/// The work that follows a command is awaited until the zone has not changed for this long. That for a target which is
+/// away never ends.
+const QUIET: Duration = Duration::from_secs(5);
+/// A target that fails is tried again and again.
+const REMAINING_WORK_MAX: Duration = Duration::from_secs(25);
 
 pub(super) struct TemporaryDaemon {
     home: PathBuf,
@@ -35,9 +38,10 @@ impl TemporaryDaemon {
         if line.contains("zoneward.up/1") { Some(Self { home, process }) } else { None }
     }
 
-    fn has_work(&self) -> bool {
-        let state = DaemonClient::connect(&self.home).and_then(|daemon| daemon.state(None));
-        state.ok().flatten().is_some_and(|state| !state.leases.is_empty() || !plan(&state).is_empty())
+    /// The zone's revision, if work is left.
+    fn revision_with_work(&self) -> Option<u64> {
+        let state = DaemonClient::connect(&self.home).and_then(|daemon| daemon.state(None)).ok()??;
+        if state.leases.is_empty() && plan(&state).is_empty() { None } else { Some(state.revision) }
     }
 }
 
@@ -45,7 +49,14 @@ impl Drop for TemporaryDaemon {
     /// A command without a daemon also writes the heads and deletes the old files before it ends.
     fn drop(&mut self) {
         let begun = Instant::now();
-        while self.has_work() && begun.elapsed() < REMAINING_WORK {
+        let mut last_change = (0, begun);
+        while let Some(revision) = self.revision_with_work() {
+            if revision != last_change.0 {
+                last_change = (revision, Instant::now());
+            }
+            if last_change.1.elapsed() > QUIET || begun.elapsed() > REMAINING_WORK_MAX {
+                break;
+            }
             std::thread::sleep(Duration::from_millis(20));
         }
         // A daemon that is killed would leave its socket and its leases behind.
