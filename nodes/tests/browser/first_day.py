@@ -85,7 +85,7 @@ def first_computer(day: Day, seat: Seat, disk: str) -> str:
     day.use(browser, "This is my first computer")
     browser.see("plugged in, but not mounted", "#disks")
     assert "the disk Elements" in seat.root(
-        "ZONEWARD_PASSPHRASE=a zoneward --home /tmp/try init --target /media/ann/Elements/b 2>&1; test ! -e /media/ann"
+        "! ZONEWARD_PASSPHRASE=a zoneward --home /tmp/try init --target /media/ann/Elements/b 2>&1 && test ! -e /media/ann"
     )
     day.steps += 1
     seat.root(f"mkdir -p /media/ann/Elements; mount {disk} /media/ann/Elements")
