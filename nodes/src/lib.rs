@@ -35,6 +35,7 @@ mod progress;
 mod summary;
 pub mod version;
 
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::CommandFactory;
@@ -92,17 +93,20 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
 /// Runs a command. The state's database asserts on some damaged pages: that is damage, and is reported as such.
 fn reporting_damage(command: impl FnOnce() -> Result<i32, Failure>) -> Result<i32, Failure> {
     static DAMAGED: AtomicBool = AtomicBool::new(false);
-    let usual = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        let main = std::thread::current().name() == Some("main");
-        let damaged = main && info.location().is_some_and(|l| l.file().contains("/redb-"));
-        if main {
-            DAMAGED.store(damaged, Ordering::Relaxed);
-        }
-        if !damaged {
-            usual(info);
-        }
-    }));
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let usual = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            let main = std::thread::current().name() == Some("main");
+            let damaged = main && info.location().is_some_and(|l| l.file().contains("/redb-"));
+            if main {
+                DAMAGED.store(damaged, Ordering::Relaxed);
+            }
+            if !damaged {
+                usual(info);
+            }
+        }));
+    });
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(command)) {
         Ok(done) => done,
         Err(_) if DAMAGED.load(Ordering::Relaxed) => {

@@ -9,7 +9,6 @@ mod torn;
 
 use std::collections::BTreeSet;
 
-use jiff::tz::TimeZone;
 use zoneward_model::commands::Command;
 use zoneward_model::limits::FORGET_MAX;
 use zoneward_model::records::State;
@@ -19,6 +18,7 @@ use zoneward_model::retention::versions::VersionRef;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::time_zone;
 
 pub use self::judge::{IMPORTED, JudgedCheckpoint, NO_POLICY, Policies, REMOVED, judge, judge_versions};
 use self::judge::{as_applied, is_only_a_compaction};
@@ -119,7 +119,7 @@ pub fn unkept_by(state: &State, policies: &Policies) -> Selection {
     if !policies.has_rules() && !state.checkpoints.values().any(is_only_a_compaction) {
         return Selection::default();
     }
-    Selection::unkept(state, policies, &judge(state, policies, &TimeZone::system()))
+    Selection::unkept(state, policies, &judge(state, policies, &time_zone()))
 }
 
 /// The zone's policies first, and then each combination with the former ones that still apply. Sources do not depend on

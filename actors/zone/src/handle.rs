@@ -35,6 +35,7 @@ use crate::home::StateDir;
 use crate::home::allowlist::Consent;
 use crate::state::authority::{Authority, DryRunDepth};
 use crate::state::local_authority::LocalAuthority;
+use crate::state::simulated;
 use crate::storage::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, SuspectCopies, Targets};
 use crate::storage::speed_limits::SpeedLimiter;
 
@@ -74,6 +75,9 @@ impl Zone {
     /// Opens the zone in this state directory. Targets that cannot be reached are listed, not fatal.
     pub fn open(dir: &Path) -> Result<Self, ZoneError> {
         let home = StateDir::open(dir)?;
+        if let Some(authority) = simulated::authority(dir) {
+            return Self::with_authority(Arc::new(home), authority);
+        }
         let store = Store::open(&home.state())?;
         Self::with(home, store)
     }

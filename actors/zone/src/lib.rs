@@ -14,7 +14,7 @@
 //! | `locations`, `storage::distance` | the disks and sites of targets and sources |
 //! | `errors`, `util::failure_log` | errors, and their log lines |
 //! | `keys::at_rest`, `device_records` | a device's secrets and its own settings |
-//! | `follow_status`, `storage::borrowed_targets`, `state::feature_level`, `state::authority`, `state::local_authority` | the keepers of the state |
+//! | `follow_status`, `storage::borrowed_targets`, `state::feature_level`, `state::authority`, `state::local_authority`, `state::simulated` | the keepers of the state |
 //! | `state::trusted_time`, `storage::speed_limits` | time that passed for certain; limits on bandwidth and cores |
 //! | `storage::copy_reader` | reads a sector from any of its copies |
 //! | `handle` | [`Zone`] itself |

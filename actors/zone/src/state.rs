@@ -7,4 +7,5 @@ pub mod frozen_zone;
 pub(crate) mod local_authority;
 pub mod offline_state;
 pub mod read_only;
+pub mod simulated;
 pub mod trusted_time;

@@ -5,7 +5,6 @@
 //! `docs/dev/harness.md` is the manual.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod dice;
 mod ending;
 mod history;
 mod invariants;

@@ -4,9 +4,9 @@ pub mod lives;
 pub mod outages;
 pub mod years;
 
-use crate::dice::Dice;
 use crate::schedule::{DEVICES, DISKS, SERVERS, Schedule, Sources, Step, Zone};
 use crate::steps::{self, Kind};
+use zoneward_support::dice::Dice;
 
 /// The moments at which a fault is most likely to do harm.
 fn moments(kind: &str, on: &str, zone: &Zone) -> &'static [&'static str] {

@@ -34,13 +34,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::dice::Dice;
 use crate::history::{Answer, Op, Outcome, What};
 use crate::schedule::Step;
 use crate::util::{lock, pause};
 use crate::workload::{backups, mirror, register};
 use crate::world::disk::{Disk, TRAP_KIB, Trap};
 use crate::world::{Host, Role, World};
+use zoneward_support::dice::Dice;
 
 /// The `when` that backs up a new file, and waits until a victim's disk has a part of it.
 pub const SECTOR_WRITE: &str = "a sector is half written";

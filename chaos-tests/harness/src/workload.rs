@@ -20,11 +20,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use crate::dice::Dice;
 use crate::history::What;
 use crate::schedule::Client;
 use crate::util::pause;
 use crate::world::{Host, Role, World};
+use zoneward_support::dice::Dice;
 
 #[derive(Default)]
 pub struct Workload {

@@ -19,7 +19,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::dice::Dice;
 use crate::history::{Answer, Op, Outcome, Recorder, What};
 use crate::programs::Program;
 use crate::run::Job;
@@ -29,6 +28,7 @@ use crate::workload::Workload;
 use disk::Disk;
 pub use host::{Host, Role};
 use image::Image;
+use zoneward_support::dice::Dice;
 
 /// Holds all files of a run, in memory.
 pub const WORK: &str = "/run/chaos";

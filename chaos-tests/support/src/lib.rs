@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 pub mod bounded;
+pub mod dice;
 pub mod ladder;
 #[cfg(feature = "servers")]
 pub mod locking_server;

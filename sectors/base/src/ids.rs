@@ -78,6 +78,28 @@ impl<T: FromStr<Err = IdError>> serde::de::Visitor<'_> for IdVisitor<T> {
     }
 }
 
+/// Ids that repeat from run to run, for the simulation: work is planned in the order of ids. Keys stay random.
+#[cfg(feature = "faults")]
+pub mod seeded {
+    use std::collections::BTreeMap;
+
+    use parking_lot::Mutex;
+
+    /// Each kind of id counts by itself, so that threads which make different kinds do not change each other's.
+    static COUNTS: Mutex<Option<BTreeMap<&str, u64>>> = Mutex::new(None);
+
+    pub fn begin() {
+        *COUNTS.lock() = Some(BTreeMap::new());
+    }
+
+    pub(super) fn next(kind: &'static str) -> Option<[u8; 16]> {
+        let mut counts = COUNTS.lock();
+        let count = counts.as_mut()?.entry(kind).or_default();
+        *count += 1;
+        crate::crypto::sha256(&[kind.as_bytes(), &count.to_le_bytes()]).0.first_chunk().copied()
+    }
+}
+
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -101,6 +123,10 @@ macro_rules! id {
 
         impl $name {
             pub fn random() -> Self {
+                #[cfg(feature = "faults")]
+                if let Some(seeded) = seeded::next(stringify!($name)) {
+                    return Self(seeded);
+                }
                 let mut b = [0u8; 16];
                 crate::crypto::fill_random(&mut b);
                 Self(b)

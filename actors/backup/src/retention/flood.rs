@@ -11,12 +11,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::tz::TimeZone;
 use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_model::records::{Checkpoint, CheckpointKind, State, TaskState};
 use zoneward_model::retention::retention_policy::RetentionPolicy;
 use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::util::clock::time_zone;
 
 use super::series::{HOUR_MS, judge_series};
 use super::{Policies, REPAIR};
@@ -124,7 +124,7 @@ fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[RetentionPolicy]) -> Vec<&'a
     let newest_first = Vec::from_iter(series.iter().copied().enumerate().rev());
     let mut positions = BTreeSet::new();
     for rules in all_rules {
-        judge_series(&newest_first, rules, &TimeZone::system(), &mut |at, _| {
+        judge_series(&newest_first, rules, &time_zone(), &mut |at, _| {
             positions.insert(at);
         });
     }

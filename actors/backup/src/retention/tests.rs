@@ -1,3 +1,4 @@
+use jiff::tz::TimeZone;
 use zoneward_base::message::Text;
 use zoneward_model::records::CheckpointState;
 use zoneward_sectors::ids::{LayerId, NodeId};

@@ -13,7 +13,7 @@ use zoneward_model::records::{Checkpoint, State, Task};
 use zoneward_model::retention::retention_policy::{PINNED_MS, RetentionPolicy};
 use zoneward_model::sources::path_clashes::bare;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::clock::{now_ms, time_zone};
 use zoneward_zone::util::paths::is_within;
 
 /// Shortest first. All assume that the policy is unchanged, and that nobody forgets a checkpoint manually.
@@ -61,7 +61,7 @@ pub(super) struct RetentionOutlook<'a> {
 
 impl<'a> RetentionOutlook<'a> {
     pub fn of_now(state: &'a State) -> Self {
-        Self::at(state, now_ms(), &TimeZone::system())
+        Self::at(state, now_ms(), &time_zone())
     }
 
     fn at(state: &'a State, now_ms: u64, zone: &TimeZone) -> Self {

@@ -18,6 +18,7 @@ use super::Zone;
 use crate::errors::ZoneError;
 use crate::home::StateDir;
 use crate::mounts::probe;
+use crate::state::simulated;
 use crate::storage::borrowed_targets::{LenderSearch, device_name};
 use crate::storage::copy_reader::Targets;
 use crate::storage::s3_dialect_cache;
@@ -42,7 +43,7 @@ pub(super) fn open_targets(
     for (record, opened) in results {
         match opened {
             Ok(target) => {
-                targets.insert(record.id, target);
+                targets.insert(record.id, simulated::wrap(target));
             }
             Err(ZoneError::Target(error)) => {
                 unreachable.push(UnreachableTarget { target: record.id, name: record.name.clone(), error });

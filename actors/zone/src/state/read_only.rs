@@ -14,6 +14,7 @@ use zoneward_model::records::State;
 use crate::errors::ZoneError;
 use crate::follow_status::FollowStatus;
 use crate::home::{StateDir, StateDirError};
+use crate::state::simulated;
 use crate::storage::copy_reader::{PrivateCopies, SectorOpener, Targets};
 use crate::{Authority, Zone, ZoneParts};
 
@@ -30,7 +31,10 @@ struct ReadOnlyState {
 impl ReadOnlyState {
     fn of(dir: &Path) -> Result<(Arc<StateDir>, Arc<Self>), ZoneError> {
         let home = Arc::new(StateDir::guest(dir));
-        let state = Arc::new(Store::read_only(&home.state())?);
+        let state = match simulated::authority(dir) {
+            Some(authority) => authority.view(),
+            None => Arc::new(Store::read_only(&home.state())?),
+        };
         Ok((home, Arc::new(Self { state, home: dir.to_owned(), daemon: None })))
     }
 }

@@ -38,6 +38,10 @@ pub struct ClockReading {
 impl ClockReading {
     pub fn now() -> std::io::Result<Self> {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
+        #[cfg(feature = "faults")]
+        if let Some(ms) = crate::util::clock::simulated::tick() {
+            return Ok(Self { format: 1, boot, steady_ms: ms, wall_ms: ms });
+        }
         // Seconds since the machine started, sleep included.
         let uptime = std::fs::read_to_string("/proc/uptime")?;
         let seconds = uptime.split_whitespace().next().and_then(|s| s.parse::<f64>().ok());

@@ -1,8 +1,8 @@
 //! Turns a seed into a zone's life: events that change it for good, each followed by new work and a survey.
 
-use crate::dice::Dice;
 use crate::schedule::{DEVICES, Database, Schedule, Step, Zone};
 use crate::steps;
+use zoneward_support::dice::Dice;
 
 const EVENTS: usize = 4;
 /// A day is the most that the zone counts of a week in which it was off. So these rules let things expire in `weeks`.

@@ -1,8 +1,8 @@
 //! Turns a seed into a double fault: one target is away or behind during some work, and the other one dies.
 
-use crate::dice::Dice;
 use crate::schedule::{Schedule, Step, Zone};
 use crate::steps::outages::{ABSENCES, OPERATIONS, PHASES};
+use zoneward_support::dice::Dice;
 
 /// So many backups leave enough small sectors for a merge.
 const BACKUPS_FOR_MERGE: usize = 17;

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::dice::Dice;
 use crate::history::YEAR_DAYS;
 use crate::programs::Program;
 use crate::schedule::{DEVICES, Database, Schedule, Step, Zone};
+use zoneward_support::dice::Dice;
 
 /// A year of upgrades, a measured one, one with a drawer, one with a fire, and another measured one.
 pub const YEARS_MIN: u64 = 5;

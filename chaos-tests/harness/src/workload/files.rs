@@ -9,10 +9,10 @@ use anyhow::Result;
 use jiff::Timestamp;
 
 use super::database;
-use crate::dice::Dice;
 use crate::history::{Answer, Folder, Op, What};
 use crate::util::{digest, lock};
 use crate::world::{WORK, World, computer};
+use zoneward_support::dice::Dice;
 
 /// The file that holds its folder's name.
 const OWNER: &str = "owner";

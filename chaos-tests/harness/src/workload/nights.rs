@@ -15,12 +15,12 @@ use jiff::Timestamp;
 use rustix::process::Signal;
 
 use super::{backups, database, files, life, promises};
-use crate::dice::Dice;
 use crate::ending;
 use crate::history::{Night, What};
 use crate::schedule::{BUCKET, DEVICES};
 use crate::util::{each, lock, text};
 use crate::world::{Host, World, cloud, computer, image, place, setup};
+use zoneward_support::dice::Dice;
 
 const DAY_MS: u64 = 86_400_000;
 /// A token of the API lasts for 90 days.

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::dice::Dice;
 use crate::history::{Answer, Folder, Op, Outcome, What};
 use crate::util::{digest, lock, text};
 use crate::world::store::{BUCKET, Object};
 use crate::world::{Host, World};
+use zoneward_support::dice::Dice;
 
 /// A key is this and a number.
 pub const PREFIX: &str = "object-";

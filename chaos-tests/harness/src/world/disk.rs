@@ -20,8 +20,8 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::image::{Image, Inode, ROOT, now};
 use super::tripwires::{Milestone, Tripwires};
-use crate::dice::Dice;
 use crate::util::{lock, pause};
+use zoneward_support::dice::Dice;
 
 /// How long the kernel may remember an answer.
 const TTL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use fuser::FileType;
 
-use crate::dice::Dice;
+use zoneward_support::dice::Dice;
 
 pub const ROOT: u64 = 1;
 /// A write tears at these borders.

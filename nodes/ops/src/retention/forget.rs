@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 
-use jiff::tz::TimeZone;
 use zoneward_backup::retention::{
     FORMER, JudgedCheckpoint, Policies, UNDELETED, expired, judge, kept_by_former, kept_since_upgrade, unkept_by,
 };
@@ -20,6 +19,7 @@ use zoneward_model::records::{Checkpoint, Forgotten, State};
 use zoneward_model::retention::retention_policy::RetentionPolicy;
 use zoneward_model::retention::versions::{Version, VersionRef, forget_act};
 use zoneward_sectors::ids::{CheckpointId, Digest, SourceId};
+use zoneward_zone::util::clock::time_zone;
 
 use super::history::source_name;
 use super::owner::{OwnerKeyPrompt, owner_word};
@@ -136,7 +136,7 @@ fn by_rules(state: &State, given: RetentionPolicy, now: bool) -> Result<(Selecti
     if !policies.has_rules() {
         return Err(no_policy());
     }
-    let mut judged = judge(state, &policies, &TimeZone::system());
+    let mut judged = judge(state, &policies, &time_zone());
     let unkept = if uses_own_rules {
         let by_former = BTreeSet::from_iter(kept_by_former(state));
         for verdict in judged.iter_mut().filter(|verdict| by_former.contains(&verdict.id)) {

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::tz::TimeZone;
 use zoneward_backup::retention::{FORMER, NO_POLICY, Policies, Selection, expired, judge, judge_versions};
 use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
 use zoneward_model::retention::versions::Version;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_zone::util::clock::time_zone;
 
 use super::numbers;
 use crate::errors::typed;
@@ -30,7 +30,7 @@ pub fn history(state: &State, source: SourceId) -> Vec<ListedVersion<'_>> {
     let policies = Policies::of(&state.policy);
     let mut reasons = BTreeMap::new();
     if policies.rules_of(source).is_some() {
-        let judged = judge(state, &policies, &TimeZone::system());
+        let judged = judge(state, &policies, &time_zone());
         let has_former = !state.policy.former.is_empty();
         let due = BTreeSet::from_iter(if has_former { expired(state).versions } else { Vec::new() });
         for (version, mut own) in judge_versions(state, &policies, &judged) {

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::tz::TimeZone;
 use zoneward_backup::retention::{JudgedCheckpoint, Policies, Selection, judge, own_rules};
 use zoneward_model::records::{Checkpoint, State};
 use zoneward_model::retention::retention_policy::{RetentionPolicy, grace_is_over};
 use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
+use zoneward_zone::util::clock::time_zone;
 
 use super::in_grace;
 
@@ -97,7 +97,7 @@ impl RetentionHalves {
         judge(
             state,
             &Policies::given(state, RetentionPolicy { last, tags: self.tags.clone(), ..RetentionPolicy::default() }),
-            &TimeZone::system(),
+            &time_zone(),
         )
     }
 
