@@ -77,8 +77,9 @@ own_libvirt() {
     mount --bind libvirt/group /etc/group
     # That user may not use the host's KVM, so nobody here finds any.
     [ ! -e /dev/kvm ] || mount --bind -o ro libvirt/group /dev/kvm
+    # libvirt forgets a file's remembered owner only when the kernel's boot time changes, which a simulated power cut lacks.
     printf '%s\n' 'cgroup_controllers = []' 'namespaces = []' 'stdio_handler = "file"' 'security_driver = "none"' \
-        'swtpm_user = "root"' 'swtpm_group = "root"' >/etc/libvirt/qemu.conf
+        'swtpm_user = "root"' 'swtpm_group = "root"' 'remember_owner = 0' >/etc/libvirt/qemu.conf
     export LIBVIRT_DEFAULT_URI=qemu:///system
     TMPDIR=/tmp libvirtd >libvirt/log 2>&1 &
     till virsh list
