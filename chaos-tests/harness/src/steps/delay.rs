@@ -53,7 +53,9 @@ pub fn relay(ms: usize) -> Result<()> {
     send(COMMAND, &BIND)?;
     send(PARAMETERS, &WITHOUT_CONTENT)?;
     socket.set_read_timeout(Some(Duration::from_millis(5)))?;
-    let (mut waiting, mut dice, mut message) = (BTreeSet::new(), zoneward_support::dice::Dice(0), [0; 512]);
+    let mut waiting = BTreeSet::new();
+    let mut dice = zoneward_support::dice::Dice(0);
+    let mut message = [0; 512];
     loop {
         // A read fails at its time-out, and after packets were dropped.
         if (&socket).read(&mut message).is_ok() && message[4..6] == PACKET.to_ne_bytes() {
